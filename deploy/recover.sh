@@ -44,18 +44,25 @@ main() {
         fi
         mounts+=(-v "$(data_of "$name"):/$name:ro")
     done
+    local settings=$RDB_HOME/rdb/backup.env recipients=${RDB_BACKUP_RECIPIENTS:-}
+    if [ -z "$recipients" ] && [ -f "$settings" ]; then
+        recipients=$(sed -n 's/^RDB_BACKUP_RECIPIENTS=//p' "$settings")
+    fi
+    [ "$recipients" != off ] || recipients=
     scratch=$(mktemp "$file.XXXXXX")
     volume=$(docker volume create)
     trap 'rm -f "$scratch"; docker volume rm "$volume" >/dev/null' EXIT
     # The copies go to a volume, because Docker Desktop's shared folders cannot hold LMDB.
     # --yes confirms that the old nodes are gone, which `startupDev.sh --restore` enforces.
     run_as_caller --network none "${mounts[@]}" -v "$volume:/tmp" --workdir /tmp \
+        -e "RDB_BACKUP_RECIPIENTS=$recipients" \
         "${RDB_IMAGE:-rdb:dev}" recover "${@/#//}" --only-file --yes --file="${file##*/}"
     run_as_caller --network none --log-driver none -v "$volume:/tmp:ro" debian:bookworm-slim \
         cat "/tmp/${file##*/}" >"$scratch"
     mv "$scratch" "$file"
     say "To replace the cluster with it:"
     say "  ./stopDev.sh --move-data && ./startupDev.sh --restore $(printf %q "$file")"
+    [ -z "$recipients" ] || say "The file is encrypted, so add --identity with your private key."
 }
 
 main "$@"

@@ -127,6 +127,7 @@ prepare_reader() {
         reader_options=(-v "$s3_files:/s3:ro")
         reader_arguments=("$1" ${RDB_BACKUP_S3_ENDPOINT:+"--s3-endpoint=$RDB_BACKUP_S3_ENDPOINT"}
             ${RDB_BACKUP_S3_REGION:+"--s3-region=$RDB_BACKUP_S3_REGION"}
+            ${RDB_BACKUP_S3_ADDRESSING:+"--s3-addressing=$RDB_BACKUP_S3_ADDRESSING"}
             ${RDB_BACKUP_S3_CA:+--s3-ca=/s3/ca.crt})
         if has_aws_keys && [ -z "${RDB_BACKUP_S3_CREDENTIALS:-}" ]; then
             reader_arguments+=(--s3-credentials=env)

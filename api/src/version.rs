@@ -82,5 +82,8 @@ pub const STATE_COPIES: u32 = 6;
 /// Telling another node that a delete does not fit the disks.
 pub const DELETE_ADMISSION: u32 = 6;
 
+/// Pruning backups, which needs the retention that every node publishes in the destination.
+pub const BACKUP_POLICIES: u32 = 6;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 6;

@@ -38,6 +38,12 @@ pub struct NodeBackups {
     pub error: Option<String>,
     /// The newest scheduled backup in the destination, whichever node took it.
     pub last: Option<StoredBackup>,
+    /// Whether the last attempt failed because the backup does not fit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_space: bool,
+    /// How the retention or the encryption of other nodes with this destination differs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conflicts: Vec<String>,
 }
 
 /// A backup that was written to a destination and read back.

@@ -14,8 +14,10 @@ use crate::dev::{self, DevArgs};
 use crate::exit::{CODES, Exit, Failure};
 use crate::gateway::{self, GatewayArgs};
 use crate::inspect::{self, InspectArgs};
+use crate::ownership::keep_owner;
+use crate::pause::{self, PauseArgs};
 use crate::recover::{self, RecoverArgs};
-use crate::{node, output, rebuild, restore, signals, telemetry};
+use crate::{node, output, rebuild, restore, scratch, signals, telemetry};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -82,9 +84,9 @@ When run in the directory that contains rdb-dev, rdbctl finds the nodes and the 
     /// Issue certificates for a node and an operator from an existing CA.
     #[command(after_help = "Examples:
   rdb certs --ca-cert ca.crt --ca-key ca.key --out db1 --node db1 --host db1.example.com
-  rdb certs --ca-cert ca.crt --ca-key ca.key --out alice --admin alice
+  rdb certs --ca-cert ca.crt --ca-key ca.key --out alice --admin alice --lifetime 90d
 
-The certificates are valid until the CA expires.")]
+If the CA is an intermediate, each certificate is followed by its chain.")]
     Certs(CertsArgs),
     /// Create a new cluster from a backup, and exit when the restore is complete.
     #[command(after_help = "Examples, while all other members run `rdb node` on empty directories:
@@ -110,6 +112,10 @@ The new cluster is bootstrapped in the same way as with `rdb restore`.")]
         #[command(flatten)]
         flags: Flags,
     },
+    /// Wait for a stop signal if this node is one of NODES, and succeed at once otherwise.
+    #[command(after_help = "Example, for an init container in which you then run `rdb recover`:
+  rdb pause rdb-0 rdb-2")]
+    Pause(PauseArgs),
     /// Rebuild the lost state of one group from another node's snapshot.
     #[command(after_help = "Example:
   rdb rebuild-state --config /etc/rdb/node.toml --group 1")]
@@ -135,7 +141,7 @@ The new cluster is bootstrapped in the same way as with `rdb restore`.")]
         code: u8,
     },
     /// Remove temporary copies. An interrupted `rdb recover` replaces itself with this command.
-    #[command(name = recover::scratch::SUBCOMMAND, hide = true)]
+    #[command(name = scratch::SUBCOMMAND, hide = true)]
     CleanUp {
         /// The --file argument of `rdb recover`.
         file: PathBuf,
@@ -178,6 +184,9 @@ struct ShowArgs {
     /// Show where each value comes from: flag, environment, file or default.
     #[arg(long)]
     origin: bool,
+    /// Also validate the values. Unlike `config check`, this reads no certificates or seeds.
+    #[arg(long, env = "RDB_SHOW_VALIDATE")]
+    validate: bool,
     #[command(flatten)]
     flags: Flags,
 }
@@ -186,7 +195,8 @@ struct ShowArgs {
 // The configuration reads the variables of the S3 flags, with the precedence of all settings.
 #[command(mut_args = |arg| arg.env(None))]
 struct RestoreArgs {
-    /// A backup file or S3 object, or a destination: a directory or `s3://BUCKET/PREFIX`.
+    /// A backup file or S3 object, or a destination: a directory or `s3://BUCKET/PREFIX`. `-` is
+    /// stdin, which is saved in TMPDIR.
     #[arg(value_name = "SOURCE")]
     backup: PathBuf,
     #[command(flatten)]
@@ -199,6 +209,10 @@ struct RestoreArgs {
     /// which would end up in a log.
     #[arg(long)]
     if_needed: bool,
+    /// Restore although this cluster has newer backups. May be repeated.
+    #[arg(long, value_name = "ID", value_parser = cli::backup::parse_cluster)]
+    #[arg(requires = "if_needed")]
+    ignore_cluster: Vec<api::ClusterId>,
     #[command(flatten)]
     flags: Flags,
 }
@@ -250,17 +264,17 @@ fn execute(command: Command) -> Result<Exit, Failure> {
             dev::certs(&args.data_dir, &names)
         }
         Command::Restore(args) => {
-            let config = configure(args.flags)?;
-            let tokens = restore::Tokens { keep: args.keep_tokens, new_admin: !args.if_needed };
-            if args.if_needed {
-                return restore::if_needed::run(config, &args.backup, args.source, tokens);
-            }
-            let source = restore::resolve(&args.backup, &args.source, config.s3.clone())?;
-            restore::run(config, source, tokens)
+            keep_owner(configure(args.flags.clone())?, |config| run_restore(config, args))
         }
         Command::Recover { args, flags } => {
-            recover::run(&args, args.bootstraps().then(|| configure(flags)).transpose()?)
+            let (merged, _) = config::merged(flags.clone()).map_err(usage_error)?;
+            let recipients = config::check::recipients(&merged);
+            if !args.bootstraps() {
+                return recover::run(&args, None, recipients);
+            }
+            keep_owner(configure(flags)?, |config| recover::run(&args, Some(config), recipients))
         }
+        Command::Pause(args) => pause::run(&args),
         Command::Certs(args) => certs::run(&args),
         Command::Gateway(args) => gateway::run(args),
         Command::Inspect(args) => inspect::run(&args),
@@ -268,10 +282,15 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         Command::Config(ConfigCommand::Show(args)) => {
             let (merged, warnings) = config::merged(args.flags).map_err(usage_error)?;
             warnings.iter().for_each(output::warning);
+            if args.validate {
+                config::check::config(&merged).map_err(usage_error)?;
+            }
             Ok(print(&config::example::effective(&merged, args.origin)))
         }
         Command::Config(ConfigCommand::Example) => Ok(print(&config::example::example())),
-        Command::RebuildState(args) => Ok(rebuild::run(configure(args.flags)?, args.group.into())),
+        Command::RebuildState(args) => {
+            keep_owner(configure(args.flags)?, |config| Ok(rebuild::run(config, args.group.into())))
+        }
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "rdb", &mut script);
@@ -279,9 +298,22 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         }
         Command::Man { dir } => man(dir).map_err(Failure::cannot("write the man pages")),
         Command::Down { code } => node::down::wait(code),
-        Command::CleanUp { file } => Ok(recover::scratch::clean_up(&file)),
+        Command::CleanUp { file } => Ok(scratch::clean_up(&file)),
         Command::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
     }
+}
+
+fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
+    let RestoreArgs { backup, source, keep_tokens, if_needed, ignore_cluster, .. } = args;
+    let tokens = restore::Tokens { keep: keep_tokens, new_admin: !if_needed };
+    if if_needed {
+        return restore::if_needed::run(config, &backup, source, &ignore_cluster, tokens);
+    }
+    if backup.as_os_str() == "-" {
+        return restore::stdin::run(config, &source, tokens);
+    }
+    let source = restore::resolve(&backup, &source, config.s3.clone())?;
+    restore::run(config, source, tokens)
 }
 
 fn man(dir: Option<PathBuf>) -> io::Result<Exit> {

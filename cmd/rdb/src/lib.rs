@@ -10,6 +10,7 @@
 //! * [`gateway`] forwards the proxy's requests, and retries them until a node responds.
 //! * [`inspect`] shows the contents of a data directory.
 //! * `restore` bootstraps a cluster from a backup, and `recover` from the surviving nodes.
+//! * `pause` keeps a node from starting, so that those two can run in its container.
 //! * `certs` issues certificates from an existing CA.
 //! * `reload` polls the files that may change while a node or gateway runs.
 //! * `signals` stops any subcommand on SIGTERM or SIGINT.
@@ -25,11 +26,14 @@ pub mod inspect;
 mod log_queue;
 pub mod node;
 mod output;
+mod ownership;
+mod pause;
 pub mod rebuild;
 mod recover;
 mod reload;
 mod restore;
 mod runtime;
+mod scratch;
 mod signals;
 pub mod telemetry;
 

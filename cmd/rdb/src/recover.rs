@@ -3,26 +3,24 @@
 //!
 //! [`control::recovery`] builds the backup. This module has the flags, the prompt and the report.
 
-pub(crate) mod scratch;
-
 use std::fmt::Arguments;
 use std::fs::File;
-use std::io::{self, BufWriter, IsTerminal};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use api::backup::BackupId;
-use archive::{Location, Source, SourceOptions};
+use archive::{Encryptor, Location, Recipient, Source, SourceOptions};
 use clap::Args;
 use control::recovery::{RecoveredGroup, RecoveryError, RecoveryLog, Remains, Salvage, Survivor};
 use disk::fault::OrFault;
 use serde_json::json;
 
-use self::scratch::Scratch;
 use crate::config::Config;
 use crate::dev::process;
 use crate::exit::{Exit, Failure};
 use crate::inspect::{OutputFormat, access};
+use crate::scratch::Scratch;
 use crate::{output, restore};
 
 /// The arguments of `rdb recover`.
@@ -35,6 +33,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long)]
     dry_run: bool,
     /// The backup file to write. Its directory also needs free space for a copy of each DIR.
+    /// `-` is stdout; it implies --only-file, and takes that space from TMPDIR.
     #[arg(long, value_name = "FILE", default_value = "rdb-recovered.backup")]
     file: PathBuf,
     /// Only write the backup file, for later use with `rdb restore` or `rdb dev --restore`.
@@ -54,7 +53,11 @@ pub(crate) struct RecoverArgs {
 impl RecoverArgs {
     /// Whether this run bootstraps a new cluster, and therefore needs a node's configuration.
     pub(crate) fn bootstraps(&self) -> bool {
-        !self.dry_run && !self.only_file
+        !self.dry_run && !self.only_file && !self.is_to_stdout()
+    }
+
+    fn is_to_stdout(&self) -> bool {
+        self.file == Path::new("-")
     }
 }
 
@@ -80,8 +83,13 @@ impl From<RecoveryError> for Failure {
     }
 }
 
-/// Writes a backup from the survivors. If `config` is given, restores it with that node.
-pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Failure> {
+/// Writes a backup from the survivors, encrypted to any `recipients`. If `config` is given,
+/// restores it with that node.
+pub(crate) fn run(
+    args: &RecoverArgs,
+    config: Option<Config>,
+    mut recipients: Vec<Recipient>,
+) -> Result<Exit, Failure> {
     let file = args.file.display();
     if let Some(data) =
         config.as_ref().map(|it| &it.node.data).filter(|it| it.join("identity").exists())
@@ -91,27 +99,44 @@ pub(crate) fn run(args: &RecoverArgs, config: Option<Config>) -> Result<Exit, Fa
             data.display()
         )));
     }
-    if !args.dry_run && args.file.exists() {
+    if !args.dry_run && args.is_to_stdout() && io::stdout().is_terminal() {
+        return Err(Failure::usage("stdout is a terminal; write to a file or a pipe"));
+    }
+    if !args.dry_run && !args.is_to_stdout() && args.file.exists() {
         return Err(Failure::usage(format!(
             "{file} already exists; continue with `rdb restore {file}`, or use a different --file"
         )));
     }
-    let scratch = Scratch::beside(&args.file)?;
+
+    let scratch =
+        if args.is_to_stdout() { Scratch::in_temp_dir()? } else { Scratch::beside(&args.file)? };
     let survivors = args.directories.iter().map(|directory| stopped_survivor(directory));
     let remains = Remains::read(survivors.collect::<Result<_, _>>()?, &scratch.path, &Stderr)?;
     let salvage = Salvage::of(remains, BackupId(rand::random()))?;
-    // A restore may print a token, which must be the only output on stdout.
-    let show = if args.bootstraps() { output::progress } else { output::data };
+    // The backup, or the token that a restore prints, must be the only output on stdout.
+    let needs_stdout = args.bootstraps() || (args.is_to_stdout() && !args.dry_run);
+    let show = if needs_stdout { output::progress } else { output::data };
     show(report(&salvage, args.output));
     if args.dry_run {
         return Ok(Exit::Success);
     }
     confirm(args.yes, &salvage.others())?;
-    write(&salvage, &scratch.path.join("backup"), &args.file)?;
+
+    let (own_key, identities) = recipients.first().map(Recipient::ephemeral).unzip();
+    recipients.extend(own_key);
+    if args.is_to_stdout() {
+        write(&salvage, &recipients, io::stdout())?;
+    } else {
+        save(&salvage, &recipients, &scratch.path.join("backup"), &args.file)?;
+    }
     drop((salvage, scratch));
-    output::progress(format_args!("wrote {file}"));
+    let encrypted = if recipients.is_empty() { "" } else { ", encrypted to backup.recipients" };
+    output::progress(format_args!("wrote {file}{encrypted}"));
+
     let Some(config) = config else { return Ok(Exit::Success) };
-    let source = Source::resolve(&Location::Path(args.file.clone()), SourceOptions::default())?;
+    let options =
+        SourceOptions { identities: identities.unwrap_or_default(), ..Default::default() };
+    let source = Source::resolve(&Location::Path(args.file.clone()), options)?;
     restore::run(config, source, restore::Tokens { keep: args.keep_tokens, new_admin: true })
 }
 
@@ -158,14 +183,27 @@ fn report(salvage: &Salvage, format: OutputFormat) -> String {
     lines.join("\n")
 }
 
-fn write(salvage: &Salvage, draft: &Path, file: &Path) -> Result<(), Failure> {
+fn save(
+    salvage: &Salvage,
+    recipients: &[Recipient],
+    draft: &Path,
+    file: &Path,
+) -> Result<(), Failure> {
     let to = File::options().write(true).create_new(true).mode(0o600).open(draft);
     let to = to.or_fault("create backup", draft)?;
-    let mut progress = output::progress_lines();
-    let count = |rows| progress.count(|| format!("saved {rows} rows"));
-    salvage.write(BufWriter::new(&to), count).map_err(Failure::cannot("write the backup"))?;
+    write(salvage, recipients, &to)?;
     to.sync_all().or_fault("sync backup", draft)?;
     Ok(disk::file::rename_durably(draft, &std::path::absolute(file).or_fault("find", file)?)?)
+}
+
+fn write(salvage: &Salvage, recipients: &[Recipient], to: impl Write) -> Result<(), Failure> {
+    let mut progress = output::progress_lines();
+    let count = |rows| progress.count(|| format!("saved {rows} rows"));
+    let mut encryptor =
+        Encryptor::new(BufWriter::new(to), recipients).map_err(Failure::cannot("encrypt"))?;
+    salvage.write(&mut encryptor, count).map_err(Failure::cannot("write the backup"))?;
+    encryptor.finish().map_err(Failure::cannot("write the backup"))?;
+    Ok(())
 }
 
 fn confirm(yes: bool, others: &[String]) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 //! stops when the restore is complete.
 
 pub(crate) mod if_needed;
+pub(crate) mod stdin;
 
 use std::path::Path;
 
@@ -44,9 +45,10 @@ pub(crate) struct Tokens {
 /// `s3` has the defaults of the S3 flags.
 pub(crate) fn resolve(source: &Path, args: &SourceArgs, s3: S3Options) -> Result<Source, Failure> {
     let source = args.resolve(source, s3)?;
-    if source.chosen().is_some() {
+    if source.is_chosen() {
         output::progress(format_args!("using {source}"));
     }
+    source.newer_clusters().iter().for_each(output::warning);
     Ok(source)
 }
 

@@ -23,8 +23,11 @@ impl BackupSource {
         verbosity: Verbosity,
     ) -> Result<Self, CommandError> {
         let source = args.resolve(source, S3Options::default())?;
-        if source.chosen().is_some() {
+        if source.is_chosen() {
             output::progress(verbosity).note(&format!("using {source}"));
+        }
+        for newer in source.newer_clusters() {
+            output::note(format_args!("warning: {newer}"));
         }
         Ok(Self(source))
     }
@@ -56,6 +59,9 @@ pub(crate) fn unusable(name: impl Display, error: &backup::Error) -> CommandErro
     match error {
         backup::Error::Io(error) => {
             failed(&format!("cannot read {name}: {error}"), "the backup may be intact; try again")
+        }
+        backup::Error::Related { advice, .. } => {
+            failed(&format!("{name} cannot be restored: {error}"), advice)
         }
         _ => failed(
             &format!("{name} cannot be restored: {error}"),

@@ -225,7 +225,7 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "change_refused" => (Exit::Conflict, "nothing changed; `rdbctl status` shows the cluster"),
         "no_such_group" => (Exit::NotFound, "`rdbctl group list` shows the groups"),
         "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest map"),
-        "backup_failed" => (Exit::Unavailable, "the cluster is unaffected; take another backup"),
+        "backup_failed" => (Exit::Unavailable, "check `rdbctl status`, and take another backup"),
         "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
         "upgrade_pending" if status == 404 => (
             Exit::Conflict,

@@ -8,6 +8,7 @@
 //! wrong clocks changes nothing.
 
 pub(crate) mod periods;
+mod space;
 pub(crate) mod turn;
 mod upload;
 
@@ -19,10 +20,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use api::GroupId;
 use api::schedule::{NodeBackups, StoredBackup};
 use api::service::{Check, RequestError};
-use archive::{Destination, Recipient, Retention, STALL_TIMEOUT, StoreOptions, Stored};
+use api::{GroupId, version};
+use archive::{
+    Destination, ErrorKind, Overview, Policies, Policy, Recipient, Retention, STALL_TIMEOUT,
+    StoreOptions, Stored,
+};
 use raft::Node;
 use raft::group::view::Cluster;
 
@@ -31,6 +35,9 @@ use crate::Control;
 
 /// The delay after the first failure. It doubles, up to one period.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(10);
+
+/// How often a node checks whether a conflict between the nodes' policies has ended.
+const CONFLICT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often a waiting node reads the clock, which may jump, and its own readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,8 +56,8 @@ pub struct Schedule {
     pub connect: Connect,
     /// When backups are due.
     pub periods: Periods,
-    /// Which backups are kept.
-    pub retention: Retention,
+    /// Which backups are kept, or `None` for all.
+    pub retention: Option<Retention>,
     /// The keys to encrypt to. Without any, backups are not encrypted.
     pub recipients: Vec<Recipient>,
 }
@@ -63,12 +70,20 @@ enum ScheduleError {
     Destination(#[from] archive::Error),
     #[error("the backup is complete, but expired ones cannot be deleted: {0}")]
     Retention(archive::Error),
+    #[error("{0} encrypts the backups in this destination, so set backup.recipients here too")]
+    Unencrypted(String),
     #[error("cannot read the destination's credentials or CA within {STALL_TIMEOUT:?}")]
     Connect,
     #[error("the groups' leaders have sent no rows for {STALL_TIMEOUT:?}")]
     Stalled,
     #[error("the node is stopping")]
     Stopping,
+}
+
+impl ScheduleError {
+    fn is_full(&self) -> bool {
+        matches!(self, Self::Destination(error) if error.kind() == ErrorKind::Full)
+    }
 }
 
 /// A node's schedule, and the outcome of its attempts.
@@ -134,14 +149,26 @@ impl Scheduler {
             // Only the next backup may try to delete files again (Y6).
             if matches!(result, Ok(()) | Err(ScheduleError::Retention(_))) {
                 retry_delay = RETRY_DELAY_MIN;
-                sleep(POLL_INTERVAL).await;
-                while !self.is_due(node) {
-                    sleep(POLL_INTERVAL).await;
-                }
+                Box::pin(self.wait_until_due(node, &cluster)).await;
             } else {
                 sleep(retry_delay.min(self.schedule.periods.every)).await;
                 retry_delay = retry_delay.saturating_mul(2);
             }
+        }
+    }
+
+    async fn wait_until_due(&self, node: &Node, cluster: &Cluster) {
+        let mut checked_at = Instant::now();
+        sleep(POLL_INTERVAL).await;
+        while !self.is_due(node) {
+            let has_conflicts = !self.status.borrow().conflicts.is_empty();
+            if has_conflicts && checked_at.elapsed() >= CONFLICT_INTERVAL {
+                if let Ok(to) = self.connect().await {
+                    let _next_attempt_reports_errors = self.policies(node, cluster, &*to).await;
+                }
+                checked_at = Instant::now();
+            }
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -151,27 +178,46 @@ impl Scheduler {
         let to = self.connect().await?;
         // A node that cannot even list its destination must not make the others wait.
         self.refresh(node, cluster, &*to).await?;
+        let policies = self.policies(node, cluster, &*to).await?;
         if !self.is_due(node) {
             return Ok(());
         }
+        if let Some(other) = policies.missing_encryption() {
+            return Err(ScheduleError::Unencrypted(other.to_owned()));
+        }
+
         let _turn = control.ticket.wait_for_turn(node, cluster).await;
-        self.refresh(node, cluster, &*to).await?;
+        let before = self.refresh(node, cluster, &*to).await?;
         if !self.is_due(node) {
             return Ok(());
         }
-        self.back_up(control, to).await
+
+        match (self.back_up(control, &to, &before).await, before.newest) {
+            (Ok(new), _) => {
+                self.prune(node, cluster, &*to, &new).await.map_err(ScheduleError::Retention)
+            }
+            // A shorter retention must take effect without a new backup, or none would ever fit.
+            (Err(error), Some(newest)) if error.is_full() => {
+                let _less_urgent = self.prune(node, cluster, &*to, &newest).await;
+                Err(error)
+            }
+            (Err(error), _) => Err(error),
+        }
     }
 
     async fn back_up(
         &self,
         control: &Control,
-        to: Arc<dyn Destination>,
-    ) -> Result<(), ScheduleError> {
+        to: &Arc<dyn Destination>,
+        before: &Overview,
+    ) -> Result<Stored, ScheduleError> {
+        space::admit_backup(&control.node, &**to, before).await?;
+
         self.status.send_modify(|status| status.running = true);
         let started = Instant::now();
         let options =
             StoreOptions { recipients: self.schedule.recipients.clone(), scheduled: true };
-        let stored = upload::run(control, Arc::clone(&to), &options, &self.stop).await?;
+        let stored = upload::run(control, Arc::clone(to), &options, &self.stop).await?;
         tracing::info!(
             file = %to.location().join(&stored.key),
             rows = stored.record.summary.rows,
@@ -183,10 +229,38 @@ impl Scheduler {
             status.last = Some(describe(&stored));
             status.kept += 1;
         });
-        let kept = self.schedule.retention.apply(&*to, &stored).await;
-        let kept = kept.map_err(ScheduleError::Retention)?;
-        self.status.send_modify(|status| status.kept = kept);
+        Ok(stored)
+    }
+
+    /// Deletes the backups that have expired for every node of the destination (Y6).
+    async fn prune(
+        &self,
+        node: &Node,
+        cluster: &Cluster,
+        to: &dyn Destination,
+        newest: &Stored,
+    ) -> Result<(), archive::Error> {
+        if cluster.topology().cluster_version < version::BACKUP_POLICIES {
+            tracing::info!("keeping expired backups until all nodes are upgraded");
+        } else if let Some(retention) = self.policies(node, cluster, to).await?.retention() {
+            let kept = retention.apply(to, newest).await?;
+            self.status.send_modify(|status| status.kept = kept);
+        }
         Ok(())
+    }
+
+    /// Publishes this node's policy, and updates the status from those of the others.
+    async fn policies(
+        &self,
+        node: &Node,
+        cluster: &Cluster,
+        to: &dyn Destination,
+    ) -> Result<Policies, archive::Error> {
+        let members = cluster.view().nodes.values().map(|member| member.name.clone()).collect();
+        let own = Policy::new(self.schedule.retention, &self.schedule.recipients);
+        let policies = own.exchange(to, cluster.id, &node.options.name, &members).await?;
+        self.status.send_modify(|status| status.conflicts = policies.conflicts());
+        Ok(policies)
     }
 
     async fn connect(&self) -> Result<Arc<dyn Destination>, ScheduleError> {
@@ -204,17 +278,14 @@ impl Scheduler {
         node: &Node,
         cluster: &Cluster,
         to: &dyn Destination,
-    ) -> Result<(), ScheduleError> {
-        let backups = archive::list(to, Some(cluster.id)).await?.backups;
+    ) -> Result<Overview, ScheduleError> {
         let period = self.schedule.periods.containing(now_ms(node));
-        let last = backups
-            .iter()
-            .rfind(|stored| stored.record.scheduled && stored.taken_ms() < period.end);
+        let overview = archive::overview(to, cluster.id, period.end).await?;
         self.status.send_modify(|status| {
-            status.last = last.map(describe);
-            status.kept = backups.len();
+            status.last = overview.newest.as_ref().map(describe);
+            status.kept = overview.backups;
         });
-        Ok(())
+        Ok(overview)
     }
 
     /// Whether the node knows no backup of the current period.
@@ -231,6 +302,7 @@ impl Scheduler {
         self.status.send_modify(|status| {
             status.running = false;
             status.failures += u64::from(error.is_some());
+            status.lacks_space = error.is_some_and(ScheduleError::is_full);
             status.error = error.map(ToString::to_string);
         });
     }

@@ -1,19 +1,27 @@
 //! The interface of the storage that holds backups, and the timeout of its operations.
 
 use std::fmt::Debug;
+use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{Error, ErrorKind, Location};
 
-/// An operation on a destination fails after this long. Each transfers only a piece of a file.
+/// An operation on a destination fails after this long without progress.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// It fails after this long in any case, because a store could send white space forever.
+const STEP_TIME_MAX: Duration = Duration::from_hours(2);
 
 /// The size of the pieces in which files are read.
 pub(crate) const CHUNK_BYTES: u64 = 8 << 20;
+
+/// A record or a policy has about 400 bytes. Later releases may add fields.
+const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// A download that has begun outlasts an outage of this many times [`RESUME_PAUSE`].
 const RESUMES_MAX: u32 = 10;
@@ -39,6 +47,17 @@ pub trait Destination: Send + Sync + Debug {
 
     /// Deletes a file if it exists.
     async fn delete(&self, key: &str) -> Result<(), Error>;
+
+    /// Returns the destination's free space if one of these local directories shares it.
+    async fn free_bytes_shared_with(&self, _directories: &[PathBuf]) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
+
+    /// Returns until when bytes are known to have moved, if the destination can see that within
+    /// an operation.
+    fn active_until(&self) -> Option<Instant> {
+        None
+    }
 
     /// Whether compression and hashing may run on other threads. A simulation has only one.
     fn allows_threads(&self) -> bool {
@@ -88,23 +107,59 @@ pub struct Chunk {
     pub file_bytes: u64,
 }
 
-/// Runs one operation within [`STALL_TIMEOUT`], and adds the action and the location to its error.
+/// Runs one operation on the file or folder `key`, for as long as it makes progress. Adds the
+/// action and the location to its error.
 pub(crate) async fn step<T>(
     action: &str,
-    location: Location,
+    on: &dyn Destination,
+    key: &str,
     operation: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    let result = timeout(STALL_TIMEOUT, operation).await.unwrap_or_else(|_| {
-        let message = format!("no progress for {} s", STALL_TIMEOUT.as_secs());
-        Err(Error::new(ErrorKind::Stalled, message))
-    });
-    result.map_err(|error| error.during(action, location))
+    let started = Instant::now();
+    let deadline = || {
+        let active_until = on.active_until().unwrap_or(started);
+        active_until.clamp(started, started + STEP_TIME_MAX) + STALL_TIMEOUT
+    };
+
+    let mut operation = pin!(operation);
+    let result = loop {
+        match timeout_at(deadline(), &mut operation).await {
+            Ok(result) => break result,
+            Err(_) if Instant::now() < deadline() => {}
+            Err(_) => {
+                let message = format!("no progress for {} s", STALL_TIMEOUT.as_secs());
+                break Err(Error::new(ErrorKind::Stalled, message));
+            }
+        }
+    };
+    result.map_err(|error| error.during(action, on.location().join(key)))
+}
+
+/// Returns the free space that a destination shares with one of these local directories.
+pub async fn shared_free_bytes(
+    to: &dyn Destination,
+    directories: &[PathBuf],
+) -> Result<Option<u64>, Error> {
+    step("measure", to, "", to.free_bytes_shared_with(directories)).await
 }
 
 /// Joins two parts of a key, of which either may be empty.
 pub(crate) fn join_key(folder: &str, name: &str) -> String {
     let separator = if folder.is_empty() || name.is_empty() { "" } else { "/" };
     format!("{folder}{separator}{name}")
+}
+
+/// Reads a whole record or policy.
+pub(crate) async fn read_small(from: &dyn Destination, key: &str) -> Result<Vec<u8>, Error> {
+    let mut download = Download::new(from, key);
+    let mut content = Vec::new();
+    while let Some(bytes) = download.next().await? {
+        if content.len() + bytes.len() > SMALL_BYTES_MAX {
+            return Err(Error::new(ErrorKind::Damaged, format!("{key} is too large")));
+        }
+        content.extend_from_slice(&bytes);
+    }
+    Ok(content)
 }
 
 /// Reads a file with one request for each chunk, so that no connection has to last for long.
@@ -134,8 +189,7 @@ impl<'a> Download<'a> {
     async fn read(&self) -> Result<Chunk, Error> {
         let mut resumes = if self.offset == 0 { 0 } else { RESUMES_MAX };
         loop {
-            let location = self.from.location().join(self.key);
-            match step("read", location, self.from.read(self.key, self.offset)).await {
+            match step("read", self.from, self.key, self.from.read(self.key, self.offset)).await {
                 Err(error) if error.kind() == ErrorKind::Io && resumes > 0 => resumes -= 1,
                 result => return result,
             }

@@ -14,11 +14,16 @@ use bytes::Bytes;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::destination::CHUNK_BYTES;
+use crate::draft::sync_directory;
 use crate::{Chunk, Destination, Draft, Error, FileInfo, Folder, Location, Upload};
 
 /// An upload syncs after this many bytes. One large sync at the end could exceed the stall
 /// timeout, and would delay a log on the same disk.
 const SYNC_BYTES: usize = 8 << 20;
+
+/// Subvolumes of btrfs and ZFS are different devices with the same free space. It may change by
+/// this much between two measurements.
+const POOL_SLACK_BYTES: u64 = 1 << 20;
 
 /// Bounds the threads that retries can leave behind on a hung mount.
 static THREADS: Semaphore = Semaphore::const_new(32);
@@ -60,7 +65,7 @@ impl Destination for Directory {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 result => result?,
             }
-            opened_root.sync_all()?;
+            sync_directory(&opened_root)?;
             let draft = Some(Draft::create(folder)?);
             Ok(FileUpload { draft, path, unsynced_bytes: 0 })
         });
@@ -85,6 +90,25 @@ impl Destination for Directory {
         detached(move || match fs::remove_file(path) {
             Err(error) if is_missing(&error) => Ok(()),
             result => result,
+        })
+        .await
+    }
+
+    async fn free_bytes_shared_with(&self, directories: &[PathBuf]) -> Result<Option<u64>, Error> {
+        let root = self.0.clone();
+        let others = directories.to_owned();
+        detached(move || {
+            // Some network file systems cannot tell, but a node's own can.
+            let Ok(free) = free_bytes(&root) else { return Ok(None) };
+            let device = root.metadata()?.dev();
+            for other in others {
+                if other.metadata()?.dev() == device
+                    || free.abs_diff(free_bytes(&other)?) <= POOL_SLACK_BYTES
+                {
+                    return Ok(Some(free));
+                }
+            }
+            Ok(None)
         })
         .await
     }
@@ -170,6 +194,12 @@ fn read_folder(path: &Path) -> io::Result<Folder> {
         }
     }
     Ok(folder)
+}
+
+fn free_bytes(path: &Path) -> io::Result<u64> {
+    let space = nix::sys::statvfs::statvfs(path)?;
+    let bytes = u128::from(space.blocks_available()) * u128::from(space.fragment_size());
+    Ok(bytes.try_into().unwrap_or(u64::MAX))
 }
 
 fn is_missing(error: &io::Error) -> bool {

@@ -43,8 +43,16 @@ impl Draft {
     pub fn keep(self, path: &Path) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.path, path)?;
-        File::open(&self.folder)?.sync_all()
+        sync_directory(&File::open(&self.folder)?)
     }
+}
+
+/// Syncs a directory, unless its file system cannot, as on some SMB mounts.
+pub(crate) fn sync_directory(directory: &File) -> io::Result<()> {
+    directory.sync_all().or_else(|error| match error.kind() {
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
 }
 
 impl Drop for Draft {

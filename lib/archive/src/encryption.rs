@@ -8,8 +8,8 @@ use std::str::FromStr;
 
 use age::stream::StreamWriter;
 
-use crate::Error;
 use crate::identities::has_private_key;
+use crate::{Error, Identities};
 
 /// A public key of age: `age1...`, or the post-quantum `age1pq1...`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,20 @@ enum PublicKey {
 }
 
 impl Recipient {
+    /// Generates a key pair of the same kind, so that a process can read back what it encrypts.
+    pub fn ephemeral(&self) -> (Self, Identities) {
+        match self.0 {
+            PublicKey::X25519(_) => {
+                let key = age::x25519::Identity::generate();
+                (Self(PublicKey::X25519(key.to_public())), Identities::of(key))
+            }
+            PublicKey::PostQuantum(_) => {
+                let key = age::pq::Identity::generate();
+                (Self(PublicKey::PostQuantum(Box::new(key.to_public()))), Identities::of(key))
+            }
+        }
+    }
+
     fn key(&self) -> &dyn age::Recipient {
         match &self.0 {
             PublicKey::X25519(key) => key,

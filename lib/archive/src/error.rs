@@ -24,7 +24,7 @@ pub enum ErrorKind {
     Denied,
     /// The destination has no free space.
     Full,
-    /// A step took longer than [`STALL_TIMEOUT`](crate::STALL_TIMEOUT).
+    /// A step made no progress for [`STALL_TIMEOUT`](crate::STALL_TIMEOUT).
     Stalled,
     /// The private key of an encrypted backup is missing or wrong.
     Identity,

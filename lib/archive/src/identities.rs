@@ -50,6 +50,10 @@ impl Identities {
         Ok(Self(keys))
     }
 
+    pub(crate) fn of(key: impl Identity + Send + Sync + 'static) -> Self {
+        Self(vec![Arc::new(key)])
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.starts_with(MAGIC) || text.starts_with("-----BEGIN AGE") {
             return Err("the file is encrypted; decrypt it with `age -d` first".to_owned());

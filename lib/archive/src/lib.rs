@@ -5,13 +5,13 @@
 //! *complete* while both exist. There is no index and no lock, so nodes may share a destination.
 //!
 //! [`NewBackup`] writes a backup, [`list`] finds the complete ones, [`Retention`] deletes old ones,
-//! and [`Source`] chooses and opens one for a restore.
+//! and [`Source`] chooses and opens one for a restore. Each node publishes its [`Policy`].
 //!
 //! # Invariants
 //!
 //! * Y5: a complete backup was read back from its destination, and equals what was written.
-//! * Y6: retention only runs after a complete backup, and only deletes earlier scheduled backups
-//!   and leftovers of the same cluster.
+//! * Y6: retention only deletes scheduled backups and leftovers of its own cluster that are older
+//!   than a complete backup, and that every node of the destination would delete.
 //! * Y7: with recipients, no key, value or token hash reaches the destination unencrypted.
 
 mod destination;
@@ -22,6 +22,7 @@ mod error;
 mod identities;
 mod listing;
 mod location;
+mod policy;
 mod record;
 mod retention;
 mod s3;
@@ -33,16 +34,19 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use destination::{Chunk, Destination, FileInfo, Folder, STALL_TIMEOUT, Upload};
+pub use destination::{
+    Chunk, Destination, FileInfo, Folder, STALL_TIMEOUT, Upload, shared_free_bytes,
+};
 pub use draft::Draft;
 pub use encryption::{Encryptor, Recipient};
 pub use error::{Error, ErrorKind};
 pub use identities::{Identities, Input};
-pub use listing::{Damaged, Listing, list};
+pub use listing::{Damaged, Listing, Overview, Unrecorded, list, overview};
 pub use location::Location;
+pub use policy::{Policies, Policy, find_encryption};
 pub use record::{Record, Stored};
 pub use retention::Retention;
 pub use s3::credentials::Credentials;
-pub use s3::options::{DEFAULT_REGION, Endpoint, S3Options};
-pub use source::{Source, SourceOptions, parse_time};
+pub use s3::options::{DEFAULT_REGION, Endpoint, S3Options, SERVER_ENCRYPTIONS};
+pub use source::{NewerCluster, Source, SourceOptions, parse_time};
 pub use store::{NewBackup, StoreOptions};

@@ -1,19 +1,19 @@
-//! Finds the complete backups in a destination. Files with other names are ignored.
+//! Finds the complete backups in a destination, and the traces of other backups.
 
 use std::collections::BTreeMap;
 
 use api::ClusterId;
 use futures::future::join_all;
 
-use crate::destination::{Download, join_key, step};
-use crate::record::{MARKER_SUFFIX, RECORD_SUFFIX, backup_name, record_key, time_in_name};
+use crate::destination::{join_key, read_small, step};
+use crate::record::{
+    BACKUP_SUFFIX, ENCRYPTED_SUFFIX, MARKER_SUFFIX, RECORD_SUFFIX, backup_name, leading_time,
+    record_key, time_in_name,
+};
 use crate::{Destination, Draft, Error, ErrorKind, FileInfo, Record, Stored};
 
 /// Records are small, so reading several at once hides the latency of an object store.
 const CONCURRENT_READS: usize = 16;
-
-/// A record has about 400 bytes. Later releases may add fields.
-const RECORD_BYTES_MAX: usize = 64 << 10;
 
 /// The backups in a destination.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +22,29 @@ pub struct Listing {
     pub backups: Vec<Stored>,
     /// The backups that do not match their record. Retention neither counts nor deletes them.
     pub damaged: Vec<Damaged>,
+    /// The backups of which only the record is left.
+    pub missing: Vec<Damaged>,
+    /// The other visible files, among which are the manual backups in a directory.
+    pub unrecorded: Vec<Unrecorded>,
     pub(crate) leftovers: Vec<Leftover>,
+}
+
+/// A file whose content must tell whether it is a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unrecorded {
+    /// The file's path within the destination.
+    pub key: String,
+    /// The time in the file's name, if rdb has chosen that.
+    pub named_ms: Option<u64>,
+    /// The time of the last write.
+    pub modified_ms: u64,
+}
+
+impl Unrecorded {
+    /// Whether the name ends as that of a plain or an encrypted backup does.
+    pub fn has_backup_suffix(&self) -> bool {
+        self.key.strip_suffix(ENCRYPTED_SUFFIX).unwrap_or(&self.key).ends_with(BACKUP_SUFFIX)
+    }
 }
 
 /// A backup whose record is unreadable, or describes another file.
@@ -67,6 +89,45 @@ pub async fn list(from: &dyn Destination, cluster: Option<ClusterId>) -> Result<
     Ok(listing)
 }
 
+/// What a schedule needs to know about its cluster's folder.
+#[derive(Clone, Debug)]
+pub struct Overview {
+    /// The number of backups with a record.
+    pub backups: usize,
+    /// The size of all files.
+    pub bytes: u64,
+    /// The newest complete scheduled backup.
+    pub newest: Option<Stored>,
+}
+
+/// Finds a cluster's newest scheduled backup before a time. Unlike [`list`], it reads only the last
+/// records, because a folder without retention grows forever.
+pub async fn overview(
+    from: &dyn Destination,
+    cluster: ClusterId,
+    before_ms: u64,
+) -> Result<Overview, Error> {
+    let folder = cluster.to_string();
+    let files = step("list", from, &folder, from.list(&folder)).await?.files;
+    let mut listing = Listing::default();
+    let candidates = listing.pair_files(&folder, &files);
+
+    let mut newest = None;
+    for candidate in candidates.iter().rev().filter(|file| file.taken_ms < before_ms) {
+        match candidate.read(from).await {
+            Ok(stored) if stored.record.scheduled => {
+                newest = Some(stored);
+                break;
+            }
+            Ok(_) => {}
+            Err(error) => listing.add_failure(candidate, error)?,
+        }
+    }
+
+    let bytes = files.iter().map(|file| file.bytes).sum();
+    Ok(Overview { backups: candidates.len() - listing.damaged.len(), bytes, newest })
+}
+
 /// Returns the cluster whose folder holds the file.
 pub(crate) fn folder_cluster(key: &str) -> Option<ClusterId> {
     key.split_once('/')?.0.parse().ok()
@@ -79,7 +140,7 @@ impl Listing {
         from: &dyn Destination,
         folder: &str,
     ) -> Result<Vec<String>, Error> {
-        let children = step("list", from.location().join(folder), from.list(folder)).await?;
+        let children = step("list", from, folder, from.list(folder)).await?;
         let candidates = self.pair_files(folder, &children.files);
         for batch in candidates.chunks(CONCURRENT_READS) {
             let reads = join_all(Vec::from_iter(batch.iter().map(|file| file.read(from))));
@@ -94,9 +155,13 @@ impl Listing {
         Ok(children.folders)
     }
 
-    /// Returns the backups that have a record, and adds the leftovers.
+    /// Returns the backups that have a record, oldest first, and adds the other files.
     fn pair_files(&mut self, folder: &str, files: &[FileInfo]) -> Vec<Candidate> {
         let files = BTreeMap::from_iter(files.iter().map(|file| (file.name.as_str(), file)));
+        let has_record = |name: &str| {
+            time_in_name(name).is_some() && files.contains_key(record_key(name).as_str())
+        };
+
         let mut candidates = Vec::new();
         for &FileInfo { ref name, modified_ms, .. } in files.values().copied() {
             let key = join_key(folder, name);
@@ -104,7 +169,7 @@ impl Listing {
                 self.leftovers.push(Leftover { key, modified_ms });
             } else if let Some(backup) = name.strip_suffix(MARKER_SUFFIX)
                 && let Some(taken_ms) = time_in_name(backup)
-                && !files.contains_key(record_key(backup).as_str())
+                && !has_record(backup)
             {
                 // The marker is deleted last, because the backup would stay forever without it.
                 let modified_ms = modified_ms.max(taken_ms);
@@ -118,7 +183,11 @@ impl Listing {
                     candidates.push(Candidate { key, taken_ms, file_bytes: file.bytes });
                 } else {
                     self.leftovers.push(Leftover { key, modified_ms: modified_ms.max(taken_ms) });
+                    let reason = "the file is missing, and only its .json file is there".to_owned();
+                    self.missing.push(Damaged { key: join_key(folder, backup), taken_ms, reason });
                 }
+            } else if !name.starts_with('.') && !has_record(name) {
+                self.unrecorded.push(Unrecorded { key, named_ms: leading_time(name), modified_ms });
             }
         }
         candidates
@@ -142,15 +211,7 @@ impl Listing {
 
 impl Candidate {
     async fn read(&self, from: &dyn Destination) -> Result<Stored, Error> {
-        let key = record_key(&self.key);
-        let mut download = Download::new(from, &key);
-        let mut json = Vec::new();
-        while let Some(bytes) = download.next().await? {
-            if json.len() + bytes.len() > RECORD_BYTES_MAX {
-                return Err(Error::new(ErrorKind::Damaged, "its .json file is too large"));
-            }
-            json.extend_from_slice(&bytes);
-        }
+        let json = read_small(from, &record_key(&self.key)).await?;
         check_record(&self.key, self.file_bytes, &json)
             .map_err(|reason| Error::new(ErrorKind::Damaged, reason))
     }

@@ -75,11 +75,17 @@ pub(crate) fn backup_name(taken_ms: u64, id: BackupId, is_encrypted: bool) -> St
 
 /// Returns the time in a name, or `None` unless [`backup_name`] can return exactly that name.
 pub(crate) fn time_in_name(name: &str) -> Option<u64> {
-    let (time, rest) = name.strip_prefix("rdb-")?.split_once('-')?;
-    let time = NaiveDateTime::parse_from_str(time, "%Y%m%dT%H%M%S%.3fZ").ok()?;
-    let taken_ms = u64::try_from(time.and_utc().timestamp_millis()).ok()?;
+    let taken_ms = leading_time(name)?;
+    let (_, rest) = name.rsplit_once('-')?;
     let id = format!("{:0<32}", rest.get(..8)?).parse().ok()?;
     (name == backup_name(taken_ms, id, name.ends_with(ENCRYPTED_SUFFIX))).then_some(taken_ms)
+}
+
+/// Returns the time in a name that starts with `rdb-TIME`, as those of manual backups do too.
+pub(crate) fn leading_time(name: &str) -> Option<u64> {
+    let text = name.strip_prefix("rdb-")?;
+    let (time, _) = NaiveDateTime::parse_and_remainder(text, "%Y%m%dT%H%M%S%.3fZ").ok()?;
+    time.and_utc().timestamp_millis().try_into().ok()
 }
 
 /// Returns the key of the record of the backup at `key`.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
+
 use crate::destination::step;
 use crate::record::record_key;
 use crate::{Destination, Error, ErrorKind, Stored, list};
@@ -12,7 +14,7 @@ use crate::{Destination, Error, ErrorKind, Stored, list};
 const DAY_MS: u64 = 86_400_000;
 
 /// Which scheduled backups to keep.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// Keep this many of the newest backups.
     pub keep_last: usize,
@@ -57,6 +59,8 @@ impl Retention {
         for leftover in &listing.leftovers {
             if newest.taken_ms().saturating_sub(leftover.modified_ms) > DAY_MS {
                 delete(to, &leftover.key).await?;
+                let file = to.location().join(&leftover.key);
+                tracing::info!(%file, "deleted a leftover of an unfinished backup");
             }
         }
         result
@@ -66,9 +70,10 @@ impl Retention {
 /// Deletes the record last, because a backup without one would stay forever.
 async fn delete_backup(to: &dyn Destination, key: &str) -> Result<(), Error> {
     delete(to, key).await?;
+    tracing::info!(file = %to.location().join(key), "deleted an expired backup");
     delete(to, &record_key(key)).await
 }
 
 async fn delete(to: &dyn Destination, key: &str) -> Result<(), Error> {
-    step("delete", to.location().join(key), to.delete(key)).await
+    step("delete", to, key, to.delete(key)).await
 }

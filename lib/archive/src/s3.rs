@@ -3,6 +3,8 @@
 pub(crate) mod credentials;
 pub(crate) mod error;
 pub(crate) mod options;
+mod tls;
+mod transport;
 mod upload;
 
 use std::fmt;
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::TryStreamExt;
-use object_store::aws::AmazonS3;
+use object_store::aws::{AmazonS3, Checksum};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt};
 use tokio::time::{Instant, timeout_at};
@@ -18,6 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::destination::{CHUNK_BYTES, join_key};
 use crate::{Chunk, Destination, Error, FileInfo, Folder, Location, S3Options, Upload};
 use error::explain;
+use transport::Transport;
 use upload::ObjectUpload;
 
 /// A read returns what has arrived after this long, so that a slow link is not taken for a stall.
@@ -26,13 +29,33 @@ const CHUNK_TIME: Duration = Duration::from_secs(20);
 /// The objects under one prefix. The empty key means the object that is named like the prefix.
 pub(crate) struct Bucket {
     client: AmazonS3,
+    /// A client that adds checksums to uploads, unless `client` does.
+    with_checksums: Option<AmazonS3>,
+    transport: Transport,
     name: String,
     prefix: String,
 }
 
 impl Bucket {
     pub(crate) fn new(name: &str, prefix: &str, options: &S3Options) -> Result<Self, Error> {
-        Ok(Self { client: options.client(name)?, name: name.to_owned(), prefix: prefix.to_owned() })
+        let builder = options.builder(name)?;
+        let transport = Transport::new(options.http_client(name)?);
+        let builder = builder.with_http_connector(transport.clone());
+        let checked = builder.clone().with_checksum_algorithm(Checksum::SHA256);
+        let checked = checked.build().map_err(explain)?;
+
+        // Object Lock requires checksums, but some stores other than Amazon's reject them.
+        let (client, with_checksums) = match options.endpoint {
+            None => (checked, None),
+            Some(_) => (builder.build().map_err(explain)?, Some(checked)),
+        };
+        Ok(Self {
+            client,
+            with_checksums,
+            transport,
+            name: name.to_owned(),
+            prefix: prefix.to_owned(),
+        })
     }
 
     fn path(&self, key: &str) -> Result<Path, Error> {
@@ -60,7 +83,7 @@ impl Destination for Bucket {
     }
 
     async fn create(&self, key: &str) -> Result<Box<dyn Upload>, Error> {
-        Ok(Box::new(ObjectUpload::new(self.client.clone(), self.path(key)?)))
+        Ok(Box::new(ObjectUpload::new(self, self.path(key)?)))
     }
 
     async fn read(&self, key: &str, offset: u64) -> Result<Chunk, Error> {
@@ -86,6 +109,10 @@ impl Destination for Bucket {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
             result => result.map_err(explain),
         }
+    }
+
+    fn active_until(&self) -> Option<Instant> {
+        self.transport.active_until()
     }
 }
 

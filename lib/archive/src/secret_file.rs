@@ -7,10 +7,12 @@ use std::path::Path;
 /// Far more than any such file has. A backup that is passed by mistake is not read into memory.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Reads a file or a pipe as UTF-8, or in the encoding that its byte order mark names.
+/// Reads a file, a pipe or `-` as UTF-8, or in the encoding that its byte order mark names.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
+    let input: Box<dyn Read> =
+        if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut bytes = Vec::new();
-    File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    input.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }

@@ -8,20 +8,21 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use api::ClusterId;
-use api::backup::BackupId;
+use api::backup::{BackupId, Manifest};
 use chrono::DateTime;
 
 use crate::destination::Download;
 use crate::record::{BACKUP_SUFFIX, ENCRYPTED_SUFFIX};
-use crate::{Destination, Error, ErrorKind, Identities, Input, Location, S3Options, Stored, list};
+use crate::{Destination, Error, ErrorKind, Identities, Input, Location, S3Options, list};
 use blocking::ObjectReader;
+use choice::Candidate;
 
 /// How to choose and open a backup.
 #[derive(Clone, Debug, Default)]
 pub struct SourceOptions {
     /// Choose the newest backup at or before this time, in milliseconds since 1970.
     pub at_ms: Option<u64>,
-    /// The current time, which is the default of `at_ms`.
+    /// The current time. Without `at_ms`, a backup from much later is an error.
     pub now_ms: u64,
     /// Choose a backup of this cluster. It is required if the destination has several.
     pub cluster: Option<ClusterId>,
@@ -39,33 +40,106 @@ pub struct SourceOptions {
 #[derive(Clone, Debug)]
 pub struct Source {
     file: Location,
-    chosen: Option<Stored>,
+    is_chosen: bool,
+    newer: Vec<NewerCluster>,
     options: SourceOptions,
+}
+
+/// A cluster that has a newer backup than the one in use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewerCluster {
+    /// The cluster's id.
+    pub id: ClusterId,
+    /// Its newest backup.
+    pub file: Location,
 }
 
 impl Source {
     /// Finds the backup that `location` means: a file, an object, or one in a destination.
     pub fn resolve(location: &Location, options: SourceOptions) -> Result<Self, Error> {
-        let chosen = blocking::run(find(location, &options))?;
-        let file = location.join(chosen.as_ref().map_or("", |chosen| &chosen.key));
-        Ok(Self { file, chosen, options })
+        if blocking::run(is_single(location, &options))? {
+            if options.at_ms.is_some() || options.cluster.is_some() {
+                return Err(Error::invalid(format!(
+                    "--at and --cluster choose a backup in a destination, but {location} is one \
+                     file"
+                )));
+            }
+            let file = location.clone();
+            return Ok(Self { file, is_chosen: false, newer: Vec::new(), options });
+        }
+
+        let all = options.candidates(location)?;
+        let chosen = choice::choose(&all, location, &options)?;
+        let mut newer = newer_clusters(&all, location, chosen.taken_ms);
+        newer.retain(|cluster| Some(cluster.id) != chosen.cluster);
+        Ok(Self { file: location.join(&chosen.key), is_chosen: true, newer, options })
     }
 
-    /// Returns the backup that was chosen, or `None` if the location named one file.
-    pub fn chosen(&self) -> Option<&Stored> {
-        self.chosen.as_ref()
+    /// Whether the backup was chosen in a destination, rather than named.
+    pub fn is_chosen(&self) -> bool {
+        self.is_chosen
+    }
+
+    /// Returns the other clusters that have newer backups in that destination.
+    pub fn newer_clusters(&self) -> &[NewerCluster] {
+        &self.newer
+    }
+
+    /// Returns the clusters whose newer backups, beside this one or in `destination`, outdate it:
+    /// those that began with a restore, and its own if the newest was wanted. A cluster that began
+    /// empty, as after a wipe, is no successor.
+    pub fn successors(&self, destination: Option<&Location>) -> Result<Vec<NewerCluster>, Error> {
+        let own = self.options.manifest(&self.file)?;
+        let mut newer = self.newer.clone();
+        if let Some(location) = destination {
+            match self.options.candidates(location) {
+                Ok(all) => newer.extend(newer_clusters(&all, location, own.taken_ms)),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => {
+                    let why = "backup.to may have newer backups; unset it to restore without it";
+                    return Err(Error::new(error.kind(), format!("{error}; {why}")));
+                }
+            }
+        }
+
+        newer.retain(|cluster| {
+            if cluster.id == own.cluster {
+                return self.is_chosen && self.options.at_ms.is_none();
+            }
+            let manifest = self.options.manifest(&cluster.file).ok();
+            manifest.is_none_or(|manifest| backup::began_with_restore(&manifest))
+        });
+        Ok(newer)
     }
 
     /// Reads the file from its start, and decrypts it in memory.
     pub fn open(&self) -> Result<Input, Error> {
-        let SourceOptions { identities, s3, .. } = &self.options;
-        match &self.file {
+        self.options.open(&self.file)
+    }
+}
+
+impl SourceOptions {
+    fn candidates(&self, location: &Location) -> Result<Vec<Candidate>, Error> {
+        let mut listing = blocking::run(async { list(&*location.connect(&self.s3)?, None).await })?;
+        // Only in a directory does `rdbctl backup` let the user choose the name.
+        if matches!(location, Location::S3 { .. }) {
+            listing.unrecorded.retain(|file| file.has_backup_suffix());
+        }
+        Ok(choice::candidates(listing, self, |key| self.manifest(&location.join(key))))
+    }
+
+    fn manifest(&self, file: &Location) -> Result<Manifest, Error> {
+        Ok(backup::Reader::open(self.open(file)?)?.manifest)
+    }
+
+    fn open(&self, file: &Location) -> Result<Input, Error> {
+        match file {
             Location::Path(path) => {
-                let file = File::open(path).map_err(Error::from);
-                identities.decrypt(file.map_err(|error| error.during("open", self))?)
+                let opened = File::open(path).map_err(Error::from);
+                self.identities.decrypt(opened.map_err(|error| error.during("open", file))?)
             }
-            object @ Location::S3 { .. } => {
-                identities.decrypt(ObjectReader::start(object.connect(s3)?)?)
+            Location::S3 { .. } => {
+                self.identities.decrypt(ObjectReader::start(file.connect(&self.s3)?)?)
             }
         }
     }
@@ -77,22 +151,25 @@ impl fmt::Display for Source {
     }
 }
 
-/// Chooses a backup in a destination, or returns `None` if the location is a file.
-async fn find(location: &Location, options: &SourceOptions) -> Result<Option<Stored>, Error> {
-    let from = location.connect(&options.s3)?;
-    let is_single = match location {
-        Location::Path(path) => is_file(path)?,
-        Location::S3 { prefix, .. } => !prefix.is_empty() && is_object(&*from, prefix).await?,
-    };
-    if !is_single {
-        return choice::choose(&*from, options).await.map(Some);
+impl fmt::Display for NewerCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cluster {} has the newer backup {}", self.id, self.file)
     }
-    if options.at_ms.is_some() || options.cluster.is_some() {
-        return Err(Error::invalid(format!(
-            "--at and --cluster choose a backup in a destination, but {location} is one file"
-        )));
+}
+
+fn newer_clusters(all: &[Candidate], location: &Location, taken_ms: u64) -> Vec<NewerCluster> {
+    let newest = choice::newest_by_cluster(all).into_iter();
+    let newer = newest.filter(|(_, backup)| backup.taken_ms > taken_ms);
+    newer.map(|(id, backup)| NewerCluster { id, file: location.join(&backup.key) }).collect()
+}
+
+/// Whether the location is one file rather than a destination.
+async fn is_single(location: &Location, options: &SourceOptions) -> Result<bool, Error> {
+    match location {
+        Location::Path(path) => is_file(path),
+        Location::S3 { prefix, .. } if prefix.is_empty() => Ok(false),
+        Location::S3 { prefix, .. } => is_object(&*location.connect(&options.s3)?, prefix).await,
     }
-    Ok(None)
 }
 
 fn is_file(path: &Path) -> Result<bool, Error> {

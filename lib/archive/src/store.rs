@@ -80,7 +80,7 @@ impl NewBackup {
         let backup = backup.clone();
         let recipients = options.recipients.clone();
         let encoder = compute(&*to, move || Encoder::new(&backup, &recipients)).await?;
-        let upload = step("write", to.location().join(&key), to.create(&key)).await?;
+        let upload = step("write", &*to, &key, to.create(&key)).await?;
         Ok(Self { to, key, scheduled: options.scheduled, upload, encoder: Some(encoder), rows: 0 })
     }
 
@@ -127,7 +127,7 @@ impl NewBackup {
         if let Some(marker) = &marker {
             put(&*self.to, marker, Bytes::new()).await?;
         }
-        step("write", self.to.location().join(&self.key), self.upload.commit()).await?;
+        step("write", &*self.to, &self.key, self.upload.commit()).await?;
         let file_bytes = read_back(&*self.to, &self.key, &sha256, progress).await?;
         let record = Record { summary, file_bytes, sha256, scheduled: self.scheduled };
         let json = serde_json::to_string_pretty(&record).expect("a record is valid JSON") + "\n";
@@ -152,7 +152,7 @@ impl NewBackup {
         if bytes.is_empty() {
             return Ok(());
         }
-        step("write", self.to.location().join(&self.key), self.upload.write(bytes)).await
+        step("write", &*self.to, &self.key, self.upload.write(bytes)).await
     }
 }
 
@@ -181,10 +181,9 @@ async fn read_back(
 
 /// Writes a small file.
 pub(crate) async fn put(to: &dyn Destination, key: &str, bytes: Bytes) -> Result<(), Error> {
-    let location = to.location().join(key);
-    let mut upload = step("write", location.clone(), to.create(key)).await?;
-    step("write", location.clone(), upload.write(bytes)).await?;
-    step("write", location, upload.commit()).await
+    let mut upload = step("write", to, key, to.create(key)).await?;
+    step("write", to, key, upload.write(bytes)).await?;
+    step("write", to, key, upload.commit()).await
 }
 
 /// Keeps CPU-bound work off the runtime's workers.

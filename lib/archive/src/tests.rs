@@ -1,5 +1,6 @@
-//! Tests the crate on directories and in memory. `tests/cluster` tests it against an S3 server.
+//! Tests the crate on directories, in memory and on a mock of S3. `tests/cluster` uses MinIO.
 
+mod buckets;
 mod parsers;
 mod retention;
 mod source;

@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 use api::ClusterId;
 use api::backup::BackupId;
-use archive::{Error, Identities, Location, S3Options, Source, SourceOptions};
+use archive::{Error, ErrorKind, Identities, Location, S3Options, Source, SourceOptions};
 use clap::Args;
 
 const S3_HEADING: &str = "S3";
@@ -35,20 +35,32 @@ pub struct S3Args {
     #[arg(long, value_name = "FROM", help_heading = S3_HEADING)]
     #[arg(env = "RDB_BACKUP_S3_CREDENTIALS", hide_env_values = true)]
     s3_credentials: Option<String>,
+    /// Where URLs have the bucket: `path`, or `virtual` for the host name [default: path].
+    #[arg(long, value_name = "STYLE", help_heading = S3_HEADING)]
+    #[arg(env = "RDB_BACKUP_S3_ADDRESSING", hide_env_values = true)]
+    s3_addressing: Option<String>,
+    /// Server-side encryption to request: `AES256`, `aws:kms` or `aws:kms:dsse`.
+    #[arg(long, value_name = "KIND", help_heading = S3_HEADING)]
+    #[arg(env = "RDB_BACKUP_S3_ENCRYPTION", hide_env_values = true)]
+    s3_encryption: Option<String>,
+    /// Id or ARN of the KMS key for server-side encryption.
+    #[arg(long, value_name = "ID", help_heading = S3_HEADING)]
+    #[arg(env = "RDB_BACKUP_S3_KMS_KEY", hide_env_values = true)]
+    s3_kms_key: Option<String>,
 }
 
 /// The flags of a command that reads a backup from a file, an object or a destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub struct SourceArgs {
     /// Use the destination's newest backup at or before this time, such as 2027-01-05T10:00:00Z or
-    /// 2027-01-05T11:00:00+01:00 [default: now].
+    /// 2027-01-05T11:00:00+01:00 [default: the newest].
     #[arg(long, value_name = "TIME", value_parser = archive::parse_time)]
     #[arg(help_heading = SOURCE_HEADING)]
     pub at: Option<u64>,
     /// Use a backup of this cluster. Required if the destination has backups of several.
     #[arg(long, value_name = "ID", value_parser = parse_cluster, help_heading = SOURCE_HEADING)]
     pub cluster: Option<ClusterId>,
-    /// File with the private age key of an encrypted backup. May be repeated.
+    /// File with the private age key of an encrypted backup, or `-` for stdin. May be repeated.
     #[arg(long, value_name = "FILE", help_heading = SOURCE_HEADING)]
     pub identity: Vec<PathBuf>,
     /// The backup of an interrupted restore, which overrides `at`. It is not a flag.
@@ -73,6 +85,9 @@ impl S3Args {
             s3_region: self.s3_region.or(other.s3_region),
             s3_ca: self.s3_ca.or(other.s3_ca),
             s3_credentials: self.s3_credentials.or(other.s3_credentials),
+            s3_addressing: self.s3_addressing.or(other.s3_addressing),
+            s3_encryption: self.s3_encryption.or(other.s3_encryption),
+            s3_kms_key: self.s3_kms_key.or(other.s3_kms_key),
         }
     }
 
@@ -91,6 +106,17 @@ impl S3Args {
         if let Some(credentials) = given(&self.s3_credentials) {
             options.credentials = credentials.parse()?;
         }
+        options.virtual_hosted = match given(&self.s3_addressing).as_deref() {
+            None => options.virtual_hosted,
+            Some("path") => false,
+            Some("virtual") => true,
+            Some(_) => {
+                let message = "the S3 addressing must be `path` or `virtual`";
+                return Err(Error::new(ErrorKind::Invalid, message));
+            }
+        };
+        options.encryption = given(&self.s3_encryption).or(options.encryption);
+        options.kms_key = given(&self.s3_kms_key).or(options.kms_key);
         Ok(options)
     }
 }
@@ -127,6 +153,7 @@ impl SourceArgs {
             ("region", &self.s3.s3_region),
             ("ca", &self.s3.s3_ca),
             ("credentials", &self.s3.s3_credentials),
+            ("addressing", &self.s3.s3_addressing),
         ] {
             flags.extend(value.iter().map(|value| OsString::from(format!("--s3-{name}={value}"))));
         }
@@ -178,6 +205,7 @@ mod tests {
             "--s3-region=eu-west-1",
             "--s3-ca=store.crt",
             "--s3-credentials=s3.env",
+            "--s3-addressing=virtual",
         ]);
         assert_eq!(parse(&args.access_flags()), SourceArgs { at: None, ..args });
     }

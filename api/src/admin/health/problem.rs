@@ -100,10 +100,26 @@ pub fn backup_problems(backups: &Backups) -> Vec<ClusterProblem> {
     }
     for node in &backups.nodes {
         if let Some(error) = &node.error {
-            problems.push(ClusterProblem::new(
-                format!("scheduled backup on {}: {error}", node.name),
+            let hint = if node.lacks_space {
+                "point backup.to at another disk or at S3, lower backup.keep_last and keep_daily, \
+                 or delete old backups"
+            } else {
                 "check the destination and the node's [backup] settings; the node tries again by \
-                 itself",
+                 itself"
+            };
+            let what = format!("scheduled backup on {}: {error}", node.name);
+            problems.push(ClusterProblem::new(what, hint));
+        }
+        if !node.conflicts.is_empty() {
+            problems.push(ClusterProblem::new(
+                format!(
+                    "{} disagrees with other nodes on the backups in {}: {}",
+                    node.name,
+                    node.to,
+                    node.conflicts.join("; "),
+                ),
+                "give these nodes the same [backup] settings; if one no longer uses the \
+                 destination, delete its file CLUSTER_ID/.policy-NODE there",
             ));
         }
     }

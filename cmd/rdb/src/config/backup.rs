@@ -14,8 +14,8 @@ pub struct Backup {
     pub s3: S3Options,
     /// When backups are due.
     pub periods: Periods,
-    /// Which backups are kept.
-    pub retention: Retention,
+    /// Which backups are kept, or `None` for all.
+    pub retention: Option<Retention>,
     /// The keys to encrypt to.
     pub recipients: Vec<Recipient>,
 }

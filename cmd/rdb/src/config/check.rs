@@ -121,6 +121,11 @@ pub(crate) fn s3_options(merged: &Merged) -> archive::S3Options {
     backup::s3(&Checker { merged, problems: Vec::new() })
 }
 
+/// Returns the setting `backup.recipients`, which applies without `backup.to` too.
+pub(crate) fn recipients(merged: &Merged) -> Vec<archive::Recipient> {
+    backup::recipients(&Checker { merged, problems: Vec::new() })
+}
+
 /// Checks that the certificate and key files can be opened, and that no key is world-readable.
 pub fn files(config: &Config) -> Result<(), Problems> {
     let (peer, https) = (&config.peer.tls, config.https.tls.as_ref());

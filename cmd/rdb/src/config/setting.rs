@@ -220,6 +220,8 @@ settings! {
         "Number of the newest scheduled backups to keep, from 1 to 10000.";
     BACKUP_KEEP_DAILY: "backup" "keep_daily", Kind::Count, Some("14"), "",
         "Also keep the first backup of this many of the last UTC days that have one, up to 10000.";
+    BACKUP_PRUNE: "backup" "prune", Kind::Switch, Some("true"), "",
+        "Delete the backups beyond backup.keep_last and backup.keep_daily. If false, keep all.";
     BACKUP_RECIPIENTS: "backup" "recipients", Kind::Recipients, None, "",
         "Public keys of age (age1...) to encrypt backups to. Any one of their private keys \
          decrypts a backup; keep those off the nodes.";
@@ -234,6 +236,14 @@ settings! {
         "Source of the S3 credentials: `env` for AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
          `instance` for the machine's role, or a file with those variables, which is read for each \
          backup.";
+    BACKUP_S3_ADDRESSING: "backup" "s3_addressing", Kind::Choice(&["path", "virtual"]),
+        Some("path"), "",
+        "Where URLs have the bucket: in the path, or before the endpoint's host name.";
+    BACKUP_S3_ENCRYPTION: "backup" "s3_encryption", Kind::Choice(archive::SERVER_ENCRYPTIONS), None,
+        "aws:kms",
+        "Server-side encryption to request with each upload: AES256, aws:kms or aws:kms:dsse.";
+    BACKUP_S3_KMS_KEY: "backup" "s3_kms_key", Kind::Text, None, "alias/backups",
+        "Id or ARN of the KMS key for server-side encryption. By itself, it means aws:kms.";
 
     LIMITS_MEMORY: "limits" "memory", Kind::Size, None, "1GiB",
         "Memory of the node, without mapped files. All memory budgets derive from it. The default \

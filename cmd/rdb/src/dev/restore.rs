@@ -23,9 +23,6 @@ pub(super) fn prepare(args: &DevArgs) -> Result<Option<Vec<OsString>>, Failure> 
     let mut arguments = args.source.access_flags();
     arguments.extend(args.keep_tokens.then(|| OsString::from("--keep-tokens")));
     arguments.push("--".into());
-    arguments.push(match source.chosen() {
-        Some(_) => source.to_string().into(),
-        None => named.into(),
-    });
+    arguments.push(if source.is_chosen() { source.to_string().into() } else { named.into() });
     Ok(Some(arguments))
 }

@@ -7,6 +7,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use api::ClusterId;
+use archive::Source;
 use cli::backup::SourceArgs;
 use raft::Claim;
 use raft::host::clock::SystemEntropy;
@@ -25,6 +27,7 @@ pub(crate) fn run(
     config: Config,
     source: &Path,
     mut args: SourceArgs,
+    ignored: &[ClusterId],
     tokens: Tokens,
 ) -> Result<Exit, Failure> {
     let initial = bootstrap::initial_seeds(&config.node.seeds, &config.node.initial_members);
@@ -43,7 +46,25 @@ pub(crate) fn run(
         ClusterState::Missing => {}
     }
     let source = super::resolve(source, &args, config.s3.clone())?;
+    if args.resumed.is_none() {
+        reject_outdated(&config, &source, ignored)?;
+    }
     super::run(config, source, tokens)
+}
+
+/// Fails if the arguments seem to be left from an earlier restore. Nobody watches this command, so
+/// it would otherwise serve the data of the first disaster after a second one.
+fn reject_outdated(config: &Config, source: &Source, ignored: &[ClusterId]) -> Result<(), Failure> {
+    let successors = source.successors(config.backup.as_ref().map(|backup| &backup.to))?;
+    match successors.iter().find(|cluster| !ignored.contains(&cluster.id)) {
+        None => Ok(()),
+        Some(newer) => Err(Failure::usage(format!(
+            "{source} may be outdated: {newer}\n\
+             hint: restore that backup, or give up its data with --ignore-cluster {} (the chart's \
+             restore.ignoreClusters)",
+            newer.id,
+        ))),
+    }
 }
 
 async fn cluster_state(config: &Config) -> Result<ClusterState, Failure> {

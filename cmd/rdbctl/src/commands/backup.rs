@@ -1,6 +1,8 @@
 //! `rdbctl backup`: downloads a consistent backup into a file or S3, and verifies a backup.
 
 mod destination;
+mod encryption;
+mod reserve;
 mod s3;
 
 use std::fmt::Display;
@@ -30,6 +32,8 @@ use crate::input;
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::signals::interrupt;
+use encryption::{Encryption, EncryptionArgs};
+use reserve::GuardedFile;
 
 /// How long to wait for a cut to be released, and after a signal for the id of the cut to release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,9 +55,8 @@ pub(super) struct BackupArgs {
     /// `-` for stdout.
     #[arg(value_name = "FILE", required = true)]
     to: Option<PathBuf>,
-    /// Encrypt the backup to this public age key. May be repeated.
-    #[arg(long, value_name = "KEY")]
-    recipient: Vec<String>,
+    #[command(flatten)]
+    encryption: EncryptionArgs,
     #[command(flatten)]
     s3: S3Args,
     /// The subcommand to run instead of taking a backup.
@@ -82,34 +85,51 @@ pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandE
         flags.s3 = flags.s3.or(args.s3);
         return verify(&context, &source, &flags);
     }
-    // clap's error would repeat a private key that was given by mistake.
-    let recipients = args.recipient.iter().map(|key| key.parse::<Recipient>());
-    let recipients = recipients.collect::<Result<Vec<_>, _>>()?;
+    let encryption = args.encryption.resolve()?;
     let to = args.to.unwrap_or_default();
-    match Location::from_path(&to)? {
-        Location::Path(_) => block_on(take(&context.connect()?, &to, recipients)),
-        bucket @ Location::S3 { .. } => {
-            let options = args.s3.apply_to(S3Options::default())?;
-            block_on(s3::take(&context.connect()?, &bucket, &options, recipients))
-        }
-    }
+    let location = Location::from_path(&to)?;
+    let connection = context.connect()?;
+    block_on(async {
+        let saved = match location {
+            Location::Path(_) => Box::pin(take(&connection, &to, &encryption)).await?,
+            Location::S3 { .. } => {
+                let options = args.s3.apply_to(S3Options::default())?;
+                Box::pin(s3::take(&connection, &location, &options, &encryption)).await?
+            }
+        };
+        encryption.warn_if_nodes_encrypt(&connection.client).await;
+        Ok(saved)
+    })
 }
 
 async fn take(
     connection: &Connection,
     to: &Path,
-    recipients: Vec<Recipient>,
+    encryption: &Encryption,
 ) -> Result<Output, CommandError> {
     let format = connection.format();
-    let extension = if recipients.is_empty() { "backup" } else { "backup.age" };
+    let extension = if encryption.recipients.is_empty() { "backup" } else { "backup.age" };
+    let final_path = |taken_ms| destination::final_path(to, taken_ms, extension);
     let (stream, draft) = interruptible(destination::open(to)).await?;
-    let save = async |cut| fetch(connection, cut, stream, to, recipients).await;
+    let stream = if draft.is_some() {
+        let guarding = Box::pin(GuardedFile::beside_nodes(stream, &connection.client));
+        interruptible(async { Ok(guarding.await) }).await?
+    } else {
+        GuardedFile::unlimited(stream)
+    };
+
+    let save = async |cut: Backup| {
+        if draft.is_some() {
+            encryption.check_file(&final_path(cut.manifest.taken_ms), cut.manifest.cluster).await?;
+        }
+        fetch(connection, cut, stream, to, encryption.recipients.clone()).await
+    };
     let summary = with_cut(&connection.client, save).await?;
     let Some(draft) = draft else {
         let note = shown(&summary, to.display(), format).trim_end().to_owned();
         return Ok(Output { note: Some(note), ..Output::default() });
     };
-    let file = destination::final_path(to, summary.taken_ms, extension);
+    let file = final_path(summary.taken_ms);
     interruptible(destination::keep(draft, &file)).await?;
     Ok(Output::raw_if_plain(shown(&summary, file.display(), format), format))
 }

@@ -17,7 +17,7 @@ use crate::runtime::block_on;
 )]
 pub(super) enum BackupsCommand {
     Status(status::StatusArgs),
-    List(list::ListArgs),
+    List(Box<list::ListArgs>),
 }
 
 pub(super) fn run(context: Context, command: &BackupsCommand) -> Result<Output, CommandError> {

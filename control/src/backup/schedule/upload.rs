@@ -13,7 +13,7 @@ use api::service::{Call, RequestError};
 use archive::{Destination, NewBackup, STALL_TIMEOUT, StoreOptions, Stored};
 use backup::Download;
 
-use super::ScheduleError;
+use super::{ScheduleError, space};
 use crate::Control;
 use crate::backup::release;
 use crate::control_loop::throttle;
@@ -48,13 +48,16 @@ async fn write(
     stop: &CancellationToken,
 ) -> Result<NewBackup, ScheduleError> {
     let download =
-        Download::new(&cut.spools, |spool, offset| fetch(control, cut.manifest.id, spool, offset));
-    let mut file = download.keep_alive_during(Box::pin(NewBackup::begin(to, cut, options))).await?;
+        Download::new(&cut.spools, |spool, offset| fetch(control, cut.manifest.id, spool, offset))
+            .without_idle_limit();
+    let beginning = Box::pin(NewBackup::begin(Arc::clone(&to), cut, options));
+    let mut file = download.keep_alive_during(beginning).await?;
     let copy = Box::pin(async {
         let mut progress_at = Instant::now();
         while let Some(frames) = download.next().await? {
             if !frames.is_empty() {
                 let started = Instant::now();
+                space::admit(&control.node, &*to, frames.len() as u64).await?;
                 file.add(frames).await?;
                 throttle(started, THROTTLE_PERCENT).await;
                 progress_at = Instant::now();

@@ -110,9 +110,19 @@ impl Keys {
     }
 }
 
+/// Removes the quotes around a value, and a comment after it.
 fn unquote(value: &str) -> &str {
-    let within = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-    within('"').or_else(|| within('\'')).unwrap_or(value)
+    let comments = value.match_indices(" #").chain(value.match_indices("\t#"));
+    let mut ends = Vec::from_iter(comments.map(|(start, _)| start).chain([value.len()]));
+    ends.sort_unstable();
+
+    // Within quotes, `#` starts no comment.
+    let mut texts = ends.into_iter().map(|end| value.split_at(end).0.trim_end());
+    let quoted = texts.clone().find_map(|text| {
+        let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+        within('"').or_else(|| within('\''))
+    });
+    quoted.or_else(|| texts.next()).unwrap_or(value)
 }
 
 impl FromStr for Credentials {

@@ -13,14 +13,25 @@ use crate::{Error, ErrorKind};
 const QUOTE_MAX: usize = 200;
 
 pub(super) fn explain(error: object_store::Error) -> Error {
-    let top: &(dyn StdError + 'static) = &error;
-    let causes = || successors(Some(top), |&cause| cause.source());
-    if let Some(request) = causes().find_map(|cause| cause.downcast_ref::<RetryError>())
-        && let Some(status) = request.status()
-    {
-        return from_response(status.as_u16(), request.body().unwrap_or_default());
+    match response(&error) {
+        Some((status, body)) => from_response(status, body),
+        None => {
+            let cause = causes(&error).last().unwrap_or(&error);
+            Error::new(ErrorKind::Io, quote(&cause.to_string()))
+        }
     }
-    Error::new(ErrorKind::Io, quote(&causes().last().unwrap_or(top).to_string()))
+}
+
+/// Returns the status and the body of the response that caused the error, if one did.
+pub(super) fn response(error: &object_store::Error) -> Option<(u16, &str)> {
+    let request = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>())?;
+    Some((request.status()?.as_u16(), request.body().unwrap_or_default()))
+}
+
+fn causes<'e>(
+    error: &'e (dyn StdError + 'static),
+) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
+    successors(Some(error), |&cause| cause.source())
 }
 
 pub(crate) fn from_response(status: u16, body: &str) -> Error {

@@ -1,19 +1,21 @@
 //! The settings for reaching S3, and the client that is built from them.
 
-use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
-use std::{fmt, fs};
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{HttpClient, HttpConnector};
-use object_store::{ClientOptions, RetryConfig};
+use object_store::RetryConfig;
+use object_store::aws::AmazonS3Builder;
+use reqwest::Url;
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Url};
 
-use super::error::explain;
+use super::tls;
 use crate::{Credentials, Error, Recipient};
+
+/// The values of the header that asks a store to encrypt an object.
+pub const SERVER_ENCRYPTIONS: &[&str] = &["AES256", "aws:kms", "aws:kms:dsse"];
 
 /// The region that is used unless another is set. Most compatible stores accept it.
 pub const DEFAULT_REGION: &str = "us-east-1";
@@ -21,7 +23,7 @@ pub const DEFAULT_REGION: &str = "us-east-1";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Retries end well before the stall timeout, so that the error names the real cause.
-const RETRY_TIME: Duration = Duration::from_secs(20);
+pub(super) const RETRY_TIME: Duration = Duration::from_secs(20);
 const RETRIES_MAX: usize = 8;
 
 /// How to reach S3 or a compatible store.
@@ -35,20 +37,29 @@ pub struct S3Options {
     pub ca: Option<PathBuf>,
     /// Where the credentials come from.
     pub credentials: Credentials,
+    /// Whether URLs have the bucket in their host name instead of their path.
+    pub virtual_hosted: bool,
+    /// The server-side encryption to request, which is one of [`SERVER_ENCRYPTIONS`].
+    pub encryption: Option<String>,
+    /// The KMS key of the server-side encryption.
+    pub kms_key: Option<String>,
 }
 
 /// The URL of an object store. It never contains credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint(Url);
 
-/// Gives `object_store` our HTTP client, because its own always follows redirects and proxies.
-#[derive(Debug)]
-struct Connector(reqwest::Client);
-
 impl Default for S3Options {
     fn default() -> Self {
-        let region = DEFAULT_REGION.to_owned();
-        Self { endpoint: None, region, ca: None, credentials: Credentials::default() }
+        Self {
+            endpoint: None,
+            region: DEFAULT_REGION.to_owned(),
+            ca: None,
+            credentials: Credentials::default(),
+            virtual_hosted: false,
+            encryption: None,
+            kms_key: None,
+        }
     }
 }
 
@@ -65,7 +76,7 @@ impl S3Options {
         }
     }
 
-    pub(super) fn client(&self, bucket: &str) -> Result<AmazonS3, Error> {
+    pub(super) fn builder(&self, bucket: &str) -> Result<AmazonS3Builder, Error> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
         if self.region.is_empty() || !self.region.chars().all(is_allowed) {
             return Err(Error::invalid("the S3 region must be a name like us-east-1"));
@@ -82,14 +93,41 @@ impl S3Options {
             .with_retry(retry)
             // Not every compatible store has the bulk request.
             .with_disable_bulk_delete(true)
-            .with_http_connector(Connector(self.http_client()?));
-        if let Some(endpoint) = &self.endpoint {
+            .with_virtual_hosted_style_request(self.virtual_hosted);
+        if let Some(endpoint) = self.endpoint_of(bucket)? {
             builder = builder.with_endpoint(endpoint.to_string());
         }
-        builder.build().map_err(explain)
+        self.request_encryption(builder)
     }
 
-    fn http_client(&self) -> Result<reqwest::Client, Error> {
+    /// Returns the endpoint, with the bucket in its host name if the store wants it there.
+    fn endpoint_of(&self, bucket: &str) -> Result<Option<Endpoint>, Error> {
+        let mut endpoint = self.endpoint.clone();
+        if let Some(Endpoint(url)) = endpoint.as_mut().filter(|_| self.virtual_hosted) {
+            let host = url.domain().map(|domain| format!("{bucket}.{domain}"));
+            host.and_then(|host| url.set_host(Some(&host)).ok()).ok_or_else(|| {
+                Error::invalid("virtual-hosted URLs need an S3 endpoint with a host name")
+            })?;
+        }
+        Ok(endpoint)
+    }
+
+    fn request_encryption(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder, Error> {
+        let header = "aws_server_side_encryption".parse().expect("object_store has this setting");
+        match (self.encryption.as_deref(), &self.kms_key) {
+            (None, None) => Ok(builder),
+            (None | Some("aws:kms"), Some(key)) => Ok(builder.with_sse_kms_encryption(key)),
+            (Some("aws:kms:dsse"), Some(key)) => Ok(builder.with_dsse_kms_encryption(key)),
+            (Some(kind), None) if SERVER_ENCRYPTIONS.contains(&kind) => {
+                Ok(builder.with_config(header, kind))
+            }
+            _ => Err(Error::invalid(
+                "the S3 encryption must be aws:kms, aws:kms:dsse, or AES256 without a KMS key",
+            )),
+        }
+    }
+
+    pub(super) fn http_client(&self, bucket: &str) -> Result<reqwest::Client, Error> {
         #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
         let _set_already = rustls::crypto::ring::default_provider().install_default();
         let mut builder = reqwest::Client::builder()
@@ -99,11 +137,13 @@ impl S3Options {
             .connect_timeout(CONNECT_TIMEOUT);
         let endpoint = self.endpoint.as_ref();
         if endpoint.is_some_and(Endpoint::is_loopback) {
-            builder = builder.no_proxy();
+            // Not every resolver knows that the names below `localhost` are loopback too.
+            let loopback = (Ipv4Addr::LOCALHOST, 0).into();
+            builder = builder.no_proxy().resolve(&format!("{bucket}.localhost"), loopback);
         }
         if let Some(ca) = &self.ca {
             let in_file = |error: Error| error.during("read the S3 CA", ca.display());
-            builder = builder.tls_certs_merge(read_ca(ca).map_err(in_file)?);
+            builder = builder.tls_backend_preconfigured(tls::trusting(ca).map_err(in_file)?);
         } else if endpoint.is_some_and(Endpoint::is_plain)
             && self.credentials != Credentials::Instance
         {
@@ -114,18 +154,6 @@ impl S3Options {
             let cause = std::error::Error::source(&error).unwrap_or(&error);
             Error::invalid(format!("cannot set up TLS for S3: {cause}"))
         })
-    }
-}
-
-fn read_ca(file: &Path) -> Result<Vec<Certificate>, Error> {
-    let pem = fs::read(file).map_err(|error| Error::invalid(error.to_string()))?;
-    let found = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
-    found.ok_or_else(|| Error::invalid("the file has no PEM certificate"))
-}
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
     }
 }
 

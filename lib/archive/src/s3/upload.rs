@@ -5,22 +5,37 @@ use std::mem;
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::aws::AmazonS3;
+use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStoreExt};
+use object_store::{MultipartId, ObjectStoreExt, PutPayload};
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::error::explain;
+use super::Bucket;
+use super::error::{explain, response};
+use super::options::RETRY_TIME;
 use crate::{Error, STALL_TIMEOUT, Upload};
+
+/// How often a part is sent, not counting the quick retries of `object_store`.
+const ATTEMPTS_MAX: u32 = 4;
 
 /// An upload that holds one part in memory.
 pub(super) struct ObjectUpload {
     client: AmazonS3,
+    /// The client to start over with if the store rejects the first request.
+    with_checksums: Option<AmazonS3>,
     path: Path,
     part: Vec<u8>,
-    parts_sent: usize,
+    sent: Vec<PartId>,
     /// Set from the first part until the upload is completed or aborted.
-    multipart: Option<Box<dyn MultipartUpload>>,
+    multipart: Option<MultipartId>,
+}
+
+/// What the bytes in memory are sent as.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Object,
+    Part,
 }
 
 /// Returns the size of the part with this index. Some stores need parts of equal size, but S3
@@ -30,19 +45,62 @@ fn part_bytes(index: usize) -> usize {
 }
 
 impl ObjectUpload {
-    pub(super) fn new(client: AmazonS3, path: Path) -> Self {
-        Self { client, path, part: Vec::new(), parts_sent: 0, multipart: None }
+    pub(super) fn new(bucket: &Bucket, path: Path) -> Self {
+        Self {
+            client: bucket.client.clone(),
+            with_checksums: bucket.with_checksums.clone(),
+            path,
+            part: Vec::new(),
+            sent: Vec::new(),
+            multipart: None,
+        }
     }
 
-    async fn send_part(&mut self) -> object_store::Result<&mut Box<dyn MultipartUpload>> {
-        let multipart = match self.multipart.take() {
-            Some(multipart) => multipart,
-            None => self.client.put_multipart(&self.path).await?,
+    /// Sends the bytes in memory, and repeats that after the failures of a slow link.
+    async fn send(&mut self, extent: Extent) -> Result<(), Error> {
+        let payload = PutPayload::from(mem::take(&mut self.part));
+        let mut attempts = 0;
+        loop {
+            let started = Instant::now();
+            let Err(error) = self.attempt(payload.clone(), extent).await else { return Ok(()) };
+            attempts += 1;
+
+            let may_pass = match response(&error) {
+                Some((400, body)) if body.contains("RequestTimeout") => true,
+                Some((400, _)) => self.start_over_with_checksums().await,
+                // `object_store` does not retry a request that has itself taken this long.
+                Some((408 | 429 | 500.., _)) | None => started.elapsed() > RETRY_TIME,
+                Some(_) => false,
+            };
+            if !may_pass || attempts == ATTEMPTS_MAX {
+                return Err(explain(error));
+            }
+        }
+    }
+
+    async fn attempt(&mut self, payload: PutPayload, extent: Extent) -> object_store::Result<()> {
+        if extent == Extent::Object {
+            return self.client.put(&self.path, payload).await.map(drop);
+        }
+
+        let id = match self.multipart.take() {
+            Some(id) => id,
+            None => self.client.create_multipart(&self.path).await?,
         };
-        let multipart = self.multipart.insert(multipart);
-        multipart.put_part(mem::take(&mut self.part).into()).await?;
-        self.parts_sent += 1;
-        Ok(multipart)
+        let id = self.multipart.insert(id);
+        let part = self.client.put_part(&self.path, id, self.sent.len(), payload).await?;
+        self.sent.push(part);
+        Ok(())
+    }
+
+    /// Returns false if the upload has checksums, or has got a part through without them.
+    async fn start_over_with_checksums(&mut self) -> bool {
+        let Some(client) = self.with_checksums.take_if(|_| self.sent.is_empty()) else {
+            return false;
+        };
+        self.abort().await;
+        self.client = client;
+        true
     }
 }
 
@@ -51,30 +109,29 @@ impl Upload for ObjectUpload {
     async fn write(&mut self, mut bytes: Bytes) -> Result<(), Error> {
         while !bytes.is_empty() {
             // A full part waits for more bytes, so that the last part is never empty.
-            if self.part.len() == part_bytes(self.parts_sent) {
-                self.send_part().await.map_err(explain)?;
-                self.part.reserve_exact(part_bytes(self.parts_sent));
+            if self.part.len() == part_bytes(self.sent.len()) {
+                self.send(Extent::Part).await?;
+                self.part.reserve_exact(part_bytes(self.sent.len()));
             }
-            let free = part_bytes(self.parts_sent) - self.part.len();
+            let free = part_bytes(self.sent.len()) - self.part.len();
             self.part.extend_from_slice(&bytes.split_to(free.min(bytes.len())));
         }
         Ok(())
     }
 
     async fn commit(&mut self) -> Result<(), Error> {
-        if self.parts_sent == 0 {
-            self.client.put(&self.path, mem::take(&mut self.part).into()).await.map_err(explain)?;
-        } else {
-            let multipart = self.send_part().await.map_err(explain)?;
-            multipart.complete().await.map_err(explain)?;
-        }
+        let Some(id) = self.multipart.clone() else { return self.send(Extent::Object).await };
+        self.send(Extent::Part).await?;
+
+        let parts = mem::take(&mut self.sent);
+        self.client.complete_multipart(&self.path, &id, parts).await.map_err(explain)?;
         self.multipart = None;
         Ok(())
     }
 
     async fn abort(&mut self) {
-        if let Some(multipart) = &mut self.multipart {
-            let _left_to_a_lifecycle_rule = multipart.abort().await;
+        if let Some(id) = &self.multipart {
+            let _left_to_a_lifecycle_rule = self.client.abort_multipart(&self.path, id).await;
         }
         self.multipart = None;
     }
@@ -82,10 +139,14 @@ impl Upload for ObjectUpload {
 
 impl Drop for ObjectUpload {
     fn drop(&mut self) {
-        if let Some(mut multipart) = self.multipart.take()
+        if let Some(id) = self.multipart.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(async move { timeout(STALL_TIMEOUT, multipart.abort()).await });
+            let client = self.client.clone();
+            let path = self.path.clone();
+            runtime.spawn(async move {
+                timeout(STALL_TIMEOUT, client.abort_multipart(&path, &id)).await
+            });
         }
     }
 }

@@ -185,3 +185,13 @@ fn fuzz_s3_error_responses() {
         assert!(message.len() < 500 && !message.contains(char::is_control));
     });
 }
+
+#[test]
+fn a_comment_after_a_credential_is_not_part_of_it() {
+    for (value, secret) in
+        [("s # prod", "s"), ("s\t#a #b", "s"), ("s#1", "s#1"), ("'s #1' # prod", "s #1")]
+    {
+        let text = format!("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY={value}\n");
+        assert_eq!(Keys::parse(&text).unwrap().secret, secret);
+    }
+}

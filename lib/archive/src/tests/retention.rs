@@ -9,7 +9,7 @@ use super::*;
 use crate::directory::Directory;
 use crate::record::{backup_name, record_key};
 use crate::testing::Fault;
-use crate::{ErrorKind, Retention};
+use crate::{ErrorKind, Policy, Retention};
 
 const ONE: Retention = Retention { keep_last: 1, keep_daily: 0 };
 
@@ -140,4 +140,28 @@ async fn drafts_and_lone_records_are_deleted_after_a_day() {
     assert_eq!(ONE.apply(&*to, &newest).await, Ok(1));
     assert_eq!(old.map(|path| path.exists()), [false; 2]);
     assert_eq!(recent.map(|path| path.exists()), [true; 2]);
+}
+
+#[tokio::test]
+async fn joint_retention_keeps_what_any_member_keeps() {
+    let to = Memory::default();
+    let joint = async |node: &str, retention, members: &str| {
+        let members = members.split(' ').map(str::to_owned).collect();
+        let policies = Policy::new(retention, &[]).exchange(&to, CLUSTER, node, &members).await;
+        policies.map(|policies| (policies.retention(), policies.conflicts().len())).unwrap()
+    };
+    let keep = |keep_last, keep_daily| Some(Retention { keep_last, keep_daily });
+
+    assert_eq!(joint("a", keep(9, 1), "a b c").await, (keep(9, 1), 0));
+    assert_eq!(joint("b", keep(2, 7), "a b c").await, (keep(9, 7), 1));
+    assert_eq!(joint("c", None, "a b c").await, (None, 2));
+    assert_eq!(joint("b", keep(9, 1), "a b c").await, (None, 1));
+    assert_eq!(joint("a", keep(9, 1), "a b").await, (keep(9, 1), 0));
+
+    to.insert(&format!("{CLUSTER}/.policy-b"), "{".into());
+    assert_eq!(joint("a", keep(9, 1), "a b").await, (None, 1));
+    assert_eq!(joint("b", keep(9, 1), "a b").await, (keep(9, 1), 0));
+
+    to.set_fault(Some(Fault::Full));
+    assert_eq!(joint("a", keep(2, 0), "a").await, (keep(2, 0), 1));
 }

@@ -38,7 +38,10 @@ async fn a_destination_means_its_newest_backup_at_or_before_the_time() {
     for taken_ms in [10, 20, 30, 365 * DAY] {
         store(root, CLUSTER, taken_ms).await;
     }
-    assert_eq!(choose(root, None, None), Ok(30));
+    let error = choose(root, None, None).unwrap_err().to_string();
+    assert!(error.contains("newer than this machine's clock"), "{error}");
+    assert_eq!(choose(root, Some(365 * DAY), None), Ok(365 * DAY));
+    assert_eq!(choose(root, Some(DAY), None), Ok(30));
     assert_eq!(choose(root, Some(20), None), Ok(20));
     assert_eq!(choose(root, Some(19), None), Ok(10));
     let error = choose(root, Some(9), None).unwrap_err().to_string();
@@ -74,6 +77,62 @@ async fn a_damaged_backup_is_an_error_instead_of_a_fallback() {
     let error = choose(root, None, None).unwrap_err().to_string();
     assert!(error.contains(newest.name()) && error.contains("truncated"), "{error}");
     assert_eq!(choose(root, Some(19), None), Ok(10));
+
+    fs::remove_file(root.join(&newest.key)).unwrap();
+    let error = choose(root, None, None).unwrap_err().to_string();
+    assert!(
+        error.contains("missing") && error.contains("--at 1970-01-01T00:00:00.010Z"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_newer_file_without_a_record_is_chosen_or_is_an_error() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    store(root, CLUSTER, 10).await;
+    fs::write(root.join("postgres.backup"), "PGDMP").unwrap();
+    let newest = store(root, CLUSTER, DAY + 1).await;
+    let bytes = fs::read(root.join(&newest.key)).unwrap();
+    fs::remove_file(root.join(record_key(&newest.key))).unwrap();
+
+    for name in [&newest.key, "rdb-19700102T000000.001Z.backup", "night.backup"] {
+        fs::write(root.join(name), &bytes).unwrap();
+        for cluster in [None, Some(CLUSTER)] {
+            assert_eq!(choose(root, None, cluster), Ok(DAY + 1), "{name}");
+        }
+        assert_eq!(choose(root, Some(DAY), None), Ok(10));
+
+        fs::write(root.join(name), &bytes[..20]).unwrap();
+        assert_eq!(choose(root, None, None).unwrap_err().kind(), ErrorKind::Damaged);
+        fs::remove_file(root.join(name)).unwrap();
+    }
+
+    let encrypted = encrypt("", KeyPair::generate().recipient).into_inner();
+    fs::write(root.join("before-upgrade"), encrypted).unwrap();
+    assert_eq!(choose(root, None, None).unwrap_err().kind(), ErrorKind::Identity);
+    fs::remove_file(root.join("before-upgrade")).unwrap();
+
+    let foreign = store(root, OTHER_CLUSTER, 5).await;
+    fs::remove_file(root.join(record_key(&foreign.key))).unwrap();
+    fs::rename(root.join(foreign.key), root.join("saved.bak")).unwrap();
+    assert_eq!(choose(root, None, None).unwrap_err().kind(), ErrorKind::Ambiguous);
+    assert_eq!(choose(root, None, Some(CLUSTER)), Ok(10));
+}
+
+#[tokio::test]
+async fn a_stale_copy_is_outdated_by_its_destination_unless_a_time_is_given() {
+    let [copy, original] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    store(copy.path(), CLUSTER, 10).await;
+    store(original.path(), CLUSTER, 20).await;
+    store(original.path(), OTHER_CLUSTER, 30).await;
+
+    for (at_ms, expected) in [(None, vec![CLUSTER]), (Some(10), vec![])] {
+        let options = SourceOptions { at_ms, ..SourceOptions::default() };
+        let source = Source::resolve(&Location::Path(copy.path().into()), options).unwrap();
+        let newer = source.successors(Some(&Location::Path(original.path().into()))).unwrap();
+        assert_eq!(Vec::from_iter(newer.iter().map(|cluster| cluster.id)), expected);
+    }
 }
 
 #[tokio::test]

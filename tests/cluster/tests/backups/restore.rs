@@ -94,6 +94,18 @@ async fn a_wiped_cluster_keeps_the_old_backups_and_a_restore_requires_the_cluste
     cluster.resume(&flags).await;
     assert!(cluster.dev_output().contains(newest["file"].as_str().unwrap()));
     assert_eq!(cluster.shell("rdbctl export").ok(), rows);
+
+    // At a second disaster, the restored cluster outdates these sources, unlike the wiped one.
+    let restored_id = cluster.cluster_id.clone();
+    wait_for_backup(&cluster, to, |backup| backup["cluster"] == restored_id).await;
+    cluster.kill_all();
+    cluster.node(0).wipe();
+    let restore = format!("rdb restore --if-needed {identity} --config cluster/node-0.toml");
+    let ignore = format!("--ignore-cluster {restored_id}");
+    for source in [&old_source, newest["file"].as_str().unwrap()] {
+        cluster.shell(&format!("{restore} {source}")).fails(2, &ignore);
+    }
+    cluster.shell(&format!("{restore} {old_source} {ignore}")).ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,6 +141,43 @@ async fn a_wrong_key_or_a_damaged_encrypted_backup_is_rejected_before_anything_i
     assert!(!mistaken.err.contains(secret.trim()), "{mistaken:?}");
     assert_eq!(mistaken.code, Some(2));
     assert!(!cluster.root().join("never").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_reaches_a_restore_through_a_pipe_and_leaves_no_copy() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    cluster.shell("rdbctl put users alice 1 && mkdir scratch").ok();
+    cluster.kill_all();
+    fs::rename(&cluster.node(0).data, cluster.root().join("survivor")).unwrap();
+
+    let recover = "export TMPDIR=$PWD/scratch; rdb recover survivor --yes --file -";
+    let restore = "rdb restore - --config cluster/node-0.toml";
+    cluster.shell(&format!("{recover} | head -c -20 | {restore}")).fails(22, "cannot restore");
+    cluster.shell(&format!("{recover} | {restore} && rmdir scratch")).ok();
+
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    assert_eq!(cluster.shell("rdbctl get users alice").ok().trim(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn manual_backups_and_recoveries_encrypt_to_the_configured_recipients() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let recipient = generate_key(&cluster.root().join("key.txt"));
+    let variable = format!("RDB_BACKUP_RECIPIENTS={recipient}");
+    cluster.shell(&format!("rdbctl put users alice 1 && {variable} rdbctl backup manual")).ok();
+
+    cluster.kill_all();
+    fs::rename(&cluster.node(0).data, cluster.root().join("survivor")).unwrap();
+    for flags in ["--only-file --file saved", "--config cluster/node-0.toml --file restored"] {
+        cluster.shell(&format!("{variable} rdb recover survivor --yes {flags}")).ok();
+    }
+    cluster.node(0).start_ready(WAIT_MAX).await;
+
+    assert_eq!(cluster.shell("rdbctl get users alice").ok().trim(), "1");
+    for file in ["manual", "saved", "restored"] {
+        cluster.shell(&format!("rdbctl backup verify {file}")).fails(1, "encrypted");
+        cluster.shell(&format!("rdbctl backup verify {file} --identity - <key.txt")).ok();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,6 +46,14 @@ async fn a_lost_directory_is_reported_and_backups_resume_without_the_first_node(
     let cluster = Cluster::start_with(options).await;
     cluster.shell("rdbctl put users alice 1").ok();
     wait_for(&cluster, "a backup of the first row", |node| has_rows(node, 1)).await;
+    for folder in [to.clone(), to.join(&cluster.cluster_id)] {
+        let plain = cluster.shell(&format!("rdbctl backup {}/plain", folder.display()));
+        assert!(plain.code == Some(2) && plain.err.contains("--recipient"), "{plain:?}");
+        assert!(!folder.join("plain").exists());
+    }
+    let elsewhere = cluster.shell("rdbctl backup plain");
+    assert!(elsewhere.code == Some(0) && elsewhere.err.contains("--recipient"), "{elsewhere:?}");
+    cluster.shell(&format!("rdbctl backup {} --unencrypted", to.display())).ok();
 
     fs::rename(&to, &unmounted).unwrap();
     cluster.shell("rdbctl put users bob 2").ok();
@@ -68,4 +76,35 @@ async fn a_lost_directory_is_reported_and_backups_resume_without_the_first_node(
     let file = to.join(&cluster.cluster_id).join(&backups.nodes[0].last.as_ref().unwrap().name);
     fs::write(cluster.root().join("key.txt"), keys.identity).unwrap();
     cluster.shell(&format!("rdbctl backup verify {} --identity key.txt", file.display())).ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_beside_the_data_respect_the_reserve_and_are_still_pruned() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let to = cluster.root().join("backups");
+    fs::create_dir(&to).unwrap();
+    let restart = |variable: &str| {
+        let common = "RDB_BACKUP_EVERY=5s RDB_BACKUP_KEEP_LAST=1 RDB_BACKUP_KEEP_DAILY=0";
+        let mut words = vec!["env".to_owned(), format!("RDB_BACKUP_TO={}", to.display())];
+        words.extend(common.split(' ').chain([variable]).map(str::to_owned));
+        cluster.node(0).terminate();
+        cluster.node(0).start_through(&words);
+    };
+
+    restart("RDB_BACKUP_PRUNE=false");
+    wait_for(&cluster, "backups beyond keep_last", |node| node.kept >= 3).await;
+
+    restart("RDB_STORAGE_DISK_RESERVE=1000000GiB");
+    let full =
+        wait_for(&cluster, "a lack of space", |node| node.lacks_space && node.kept == 1).await;
+    let status = cluster.shell("rdbctl backups status");
+    assert!(status.code == Some(10) && status.out.contains("does not fit"), "{status:?}");
+    assert!(cluster.node(0).log().contains("deleted an expired backup"));
+    cluster.shell("rdbctl backup backups/manual").fails(1, "share its disk with a node");
+    assert!(!to.join("manual").exists());
+    cluster.shell("rdbctl backup - | rdbctl backup verify -").ok();
+
+    restart("RDB_BACKUP_PRUNE=true");
+    let is_new = |node: &NodeBackups| node.last.is_some() && node.last != full.nodes[0].last;
+    wait_for(&cluster, "a new backup", is_new).await;
 }

@@ -16,7 +16,7 @@ use crate::scenario::Scenario;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Scheduled backups under faults.
-pub const ALL: [Scenario; 5] = [
+pub const ALL: [Scenario; 6] = [
     Scenario::new("schedule_crashes", NODES, crashes)
         .about("A node crashes in each step of a backup, and another one takes over"),
     Scenario::new("schedule_bad_destination", NODES, bad_destination)
@@ -25,6 +25,8 @@ pub const ALL: [Scenario; 5] = [
         .about("Wrong clocks, and backups from the future or of another cluster, change nothing"),
     Scenario::new("schedule_first_node_fails", NODES, first_node_fails)
         .about("Backups continue while the first node is denied access or is cut off"),
+    Scenario::new("schedule_other_policy", NODES, other_policy)
+        .about("A node with other settings stores no plain backup, and deletes nothing of others"),
     Scenario::new("schedule_slow_uploads", NODES, slow_uploads)
         .about("Uploads that outlast a period take turns, and leave a slot for a manual backup"),
 ];
@@ -158,6 +160,38 @@ fn first_node_fails(scene: &mut Scene<'_, '_>) -> Checked {
     wait_for_next_backup(scene, 0)
 }
 
+fn other_policy(scene: &mut Scene<'_, '_>) -> Checked {
+    let files = Memory::default();
+    start(scene, &[0], &files, 100);
+    wait_for_next_backup(scene, 0)?;
+    scene.crash(0);
+    let before = verified(scene, &files)?;
+
+    start(scene, &[1], &files, 1);
+    wait_for_next_backup(scene, 1)?;
+    ensure(verified(scene, &files)?.starts_with(&before), || "a backup was deleted".to_owned())?;
+    same("the conflicts", status(scene, 1).conflicts.len(), 1)?;
+
+    // Encrypting would make the run depend on real randomness, so only the policy is stored.
+    let policy =
+        files.keys().into_iter().find(|key| key.contains(".policy-")).ok_or("no policy")?;
+    files.insert(&policy, r#"{"retention": null, "recipients": ["00"]}"#.into());
+    let before = files.keys();
+    wait_for_error(scene, 1, "set backup.recipients")?;
+    same("the files", files.keys(), before)?;
+
+    scene.start(0);
+    scene.until(WAIT_MAX, "the first node is ready", |scene| {
+        scene.testbed.node(0).status().is_some_and(|status| status.ready)
+    })?;
+    start(scene, &[0], &files, 1);
+    scene.until(WAIT_MAX, "the nodes agree and prune", |scene| {
+        let NodeBackups { conflicts, error, kept, .. } = status(scene, 1);
+        conflicts.is_empty() && error.is_none() && kept == 1
+    })?;
+    Ok(())
+}
+
 fn slow_uploads(scene: &mut Scene<'_, '_>) -> Checked {
     for n in 0..NODES {
         let own = Memory::default();
@@ -192,7 +226,7 @@ fn schedule(to: &Memory, keep_last: usize) -> Schedule {
         to: to.location().to_string(),
         connect: Arc::new(move || Ok(Arc::clone(&to))),
         periods: Periods { every: EVERY, offset: Duration::ZERO },
-        retention: Retention { keep_last, keep_daily: 0 },
+        retention: Some(Retention { keep_last, keep_daily: 0 }),
         recipients: Vec::new(),
     }
 }

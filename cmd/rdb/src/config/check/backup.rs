@@ -14,7 +14,7 @@ use crate::config::setting::{self, Setting};
 /// Each backup pauses writes for a moment.
 const EVERY_MIN: Duration = Duration::from_secs(5);
 
-/// Every node reads the record of each kept backup in every period.
+/// Retention reads the record of each kept backup in every period.
 const KEPT_MAX: u64 = 10_000;
 
 /// Returns the settings if `backup.to` is set. `data` is the node's data directory.
@@ -24,8 +24,8 @@ pub(super) fn settings(check: &mut Checker<'_>, data: &Path) -> Option<Backup> {
         keep_last: kept(check, &setting::BACKUP_KEEP_LAST, 1),
         keep_daily: kept(check, &setting::BACKUP_KEEP_DAILY, 0),
     };
-    let keys = check.optional(&setting::BACKUP_RECIPIENTS, list).unwrap_or_default();
-    let recipients = Vec::from_iter(keys.iter().map(|key| parsed::<Recipient>(key)));
+    let retention = check.is_on(&setting::BACKUP_PRUNE).then_some(retention);
+    let recipients = recipients(check);
     if let Err(error) = Encryptor::new(std::io::sink(), &recipients) {
         check.reject(&setting::BACKUP_RECIPIENTS, &error.to_string());
     }
@@ -65,14 +65,23 @@ fn kept(check: &mut Checker<'_>, setting: &Setting, min: u64) -> usize {
     usize::try_from(check.within(setting, min..=KEPT_MAX)).unwrap_or(usize::MAX)
 }
 
+pub(super) fn recipients(check: &Checker<'_>) -> Vec<Recipient> {
+    let keys = check.optional(&setting::BACKUP_RECIPIENTS, list).unwrap_or_default();
+    keys.iter().map(|key| parsed(key)).collect()
+}
+
 pub(super) fn s3(check: &Checker<'_>) -> S3Options {
     let file = check.optional(&setting::BACKUP_S3_CREDENTIALS, path).map(Credentials::File);
     let word = check.optional(&setting::BACKUP_S3_CREDENTIALS, text).map(|word| parsed(&word));
+    let addressing = check.optional(&setting::BACKUP_S3_ADDRESSING, text);
     S3Options {
         endpoint: check.optional(&setting::BACKUP_S3_ENDPOINT, text).map(|url| parsed(&url)),
         region: check.optional(&setting::BACKUP_S3_REGION, text).unwrap_or_default(),
         ca: check.optional(&setting::BACKUP_S3_CA, path),
         credentials: file.or(word).unwrap_or_default(),
+        virtual_hosted: addressing.as_deref() == Some("virtual"),
+        encryption: check.optional(&setting::BACKUP_S3_ENCRYPTION, text),
+        kms_key: check.optional(&setting::BACKUP_S3_KMS_KEY, text),
     }
 }
 

@@ -213,7 +213,7 @@ fn backup_paths_are_relative_to_the_file_and_urls_are_not() {
     let local = backup("to = 'backups'");
     assert_eq!(local.to.to_string(), "/etc/rdb/backups");
     assert_eq!(local.periods.every, Duration::from_hours(1));
-    assert_eq!(local.retention, archive::Retention { keep_last: 24, keep_daily: 14 });
+    assert_eq!(local.retention, Some(archive::Retention { keep_last: 24, keep_daily: 14 }));
     let bucket = backup("to = 's3://bucket/prod'\ns3_credentials = 's3.env'");
     assert_eq!(bucket.to.to_string(), "s3://bucket/prod");
     assert_eq!(bucket.s3.credentials, archive::Credentials::File("/etc/rdb/s3.env".into()));

@@ -1,11 +1,13 @@
 //! Uploads a manual backup to S3, in the layout of scheduled backups.
 
+use std::sync::Arc;
+
 use api::backup::Backup;
-use archive::{Location, NewBackup, Recipient, S3Options, StoreOptions};
+use archive::{Location, NewBackup, S3Options, StoreOptions};
 use backup::Download;
 use cli::size::approximate;
 
-use super::{interruptible, shown, with_cut};
+use super::{Encryption, interruptible, shown, with_cut};
 use crate::context::Connection;
 use crate::error::{CommandError, read_error};
 use crate::output::{self, Output};
@@ -14,15 +16,16 @@ pub(super) async fn take(
     connection: &Connection,
     to: &Location,
     s3: &S3Options,
-    recipients: Vec<Recipient>,
+    encryption: &Encryption,
 ) -> Result<Output, CommandError> {
-    s3.check_upload(&recipients)?;
+    s3.check_upload(&encryption.recipients)?;
     let destination = to.connect(s3)?;
-    let options = StoreOptions { recipients, scheduled: false };
+    let options = StoreOptions { recipients: encryption.recipients.clone(), scheduled: false };
     // The upload outlives an interrupted copy, so that it can be aborted before the process exits.
     let mut upload = None;
     let copied = with_cut(&connection.client, async |cut: Backup| {
-        let begun = NewBackup::begin(destination, &cut, &options).await?;
+        encryption.check_destination(&*destination, cut.manifest.cluster).await?;
+        let begun = NewBackup::begin(Arc::clone(&destination), &cut, &options).await?;
         copy(connection, &cut, upload.insert(begun)).await
     })
     .await;
@@ -45,7 +48,8 @@ async fn copy(
 ) -> Result<(), CommandError> {
     let id = cut.manifest.id;
     let download =
-        Download::new(&cut.spools, |spool, offset| connection.client.frames(id, spool, offset));
+        Download::new(&cut.spools, |spool, offset| connection.client.frames(id, spool, offset))
+            .without_idle_limit();
     let mut progress = output::progress(connection.verbosity);
     let copy = async {
         while let Some(frames) = download.next().await.map_err(read_error)? {

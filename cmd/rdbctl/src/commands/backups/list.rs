@@ -35,10 +35,21 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<Output, Co
     let location = Location::from_path(&args.destination)?;
     let destination = location.connect(&args.s3.apply_to(S3Options::default())?)?;
     let listing = archive::list(&*destination, args.cluster).await?;
-    for damaged in &listing.damaged {
+    let newest_ms = listing.backups.last().map(Stored::taken_ms);
+    let missing = listing.missing.iter().filter(|backup| Some(backup.taken_ms) > newest_ms);
+    for damaged in listing.damaged.iter().chain(missing) {
         let file = location.join(&damaged.key);
         output::note(format_args!("warning: {file} is not listed: {}", damaged.reason));
     }
+    for file in &listing.unrecorded {
+        if file.has_backup_suffix() && file.named_ms.or(Some(file.modified_ms)) > newest_ms {
+            let file = location.join(&file.key);
+            output::note(format_args!(
+                "note: {file} has no .json file, but a restore may choose it"
+            ));
+        }
+    }
+
     let mut table = Table::new(["CLUSTER", "TAKEN", "ROWS", "SIZE", "KIND", "ENCRYPTED"]);
     for backup in &listing.backups {
         table.add(cells(backup));

@@ -1,5 +1,5 @@
-//! The temporary folder that holds the copies made during a recovery. It is removed when the
-//! recovery ends or is interrupted.
+//! The temporary folder that holds the copies made during a recovery or a restore. It is removed
+//! when the command ends or is interrupted.
 //!
 //! Copying and replaying cannot be cancelled, and deleting their files while they run could look
 //! like a lost group. So on a signal, the process first replaces itself with `exec`, which ends all
@@ -22,14 +22,18 @@ use crate::{output, runtime};
 /// The hidden subcommand that runs [`clean_up`].
 pub(crate) const SUBCOMMAND: &str = "clean-up";
 
-pub(super) struct Scratch {
-    pub(super) path: PathBuf,
+pub(crate) struct Scratch {
+    pub(crate) path: PathBuf,
     /// Stops the thread that waits for a signal, when dropped.
     _watcher: DropGuard,
 }
 
 impl Scratch {
-    pub(super) fn beside(file: &Path) -> Result<Self, Failure> {
+    pub(crate) fn in_temp_dir() -> Result<Self, Failure> {
+        Self::beside(&env::temp_dir().join("rdb"))
+    }
+
+    pub(crate) fn beside(file: &Path) -> Result<Self, Failure> {
         let (mut signals, runtime) = (StopSignals::listen(), runtime::current_thread()?);
         let path = path(file);
         fs::DirBuilder::new().mode(0o700).create(&path).or_fault("create directory", &path)?;
