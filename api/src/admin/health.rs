@@ -6,6 +6,8 @@
 //! The nodes respond at slightly different times while the cluster keeps running, so a lag of a few
 //! entries is normal.
 
+mod auth;
+mod certificates;
 mod diagnostics;
 mod placement;
 mod plaintext;
@@ -32,8 +34,8 @@ use crate::cluster::{GroupState, WarningCode};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
     /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
-    /// `quota`, `too_few_zones`, `zones_pending`, `leader_zone_empty`, `spare_nodes` or
-    /// `unused_group`.
+    /// `certificate`, `quota`, `too_few_zones`, `zones_pending`, `leader_zone_empty`, `spare_nodes`
+    /// or `unused_group`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -52,6 +54,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .chain(report.snapshot_warnings.iter().map(|message| notice("snapshot", message)))
         .chain(report.lease_warnings.iter().map(|message| notice("lease", message)))
         .chain(report.repair_warnings.iter().map(|message| notice("repair", message)))
+        .chain(certificates::notices(report))
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .chain(placement::notices(report))
         .collect()

@@ -124,6 +124,24 @@ pub struct Diagnostics {
     /// The damage that the node has found in the last 24 hours, and any that it still repairs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repairs: Vec<Repair>,
+    /// The certificates in use that have expired, or do so within 14 days.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub expiring_certificates: Vec<ExpiringCertificate>,
+}
+
+/// The earliest expiry in a certificate chain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ExpiringCertificate {
+    /// What the chain is used for: `https`, `peer` or `proxy`.
+    pub role: String,
+    /// Whether a CA in the chain expires, and not only its leaf.
+    pub ca: bool,
+    /// When it expires, in milliseconds since 1970.
+    pub expires_ms: u64,
+    /// Whether that time has passed on the node's clock.
+    pub expired: bool,
 }
 
 /// Damage that a node has found in its files.

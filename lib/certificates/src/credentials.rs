@@ -45,7 +45,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Returns when the leaf certificate expires.
+    /// Returns when the certificate or a CA above it expires.
     pub fn expiry(&self) -> Expiry {
         self.expiry
     }

@@ -1,4 +1,4 @@
-//! The expiry time of a certificate.
+//! The expiry time of a certificate, or of its chain.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -6,21 +6,46 @@ use std::time::SystemTime;
 use rustls::pki_types::CertificateDer;
 use x509_parser::time::ASN1Time;
 
+use crate::chain;
 use crate::x509::{self, Unreadable};
 
 /// The last second in which a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expiry(ASN1Time);
+pub struct Expiry {
+    time: ASN1Time,
+    is_of_ca: bool,
+}
 
 impl Expiry {
     /// Reads the expiry time from a certificate.
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Self, Unreadable> {
-        Ok(Self(x509::parse(certificate)?.validity().not_after))
+        Self::of_chain(certificate, &[])
+    }
+
+    /// Returns the earliest expiry of `leaf` and of the CAs above it. Other `cas` do not count.
+    pub fn of_chain(
+        leaf: &CertificateDer<'_>,
+        cas: &[CertificateDer<'_>],
+    ) -> Result<Self, Unreadable> {
+        let leaf = x509::parse(leaf)?;
+        let mut earliest = Self { time: leaf.validity().not_after, is_of_ca: false };
+        for ca in chain::issuers(&leaf, cas) {
+            let time = ca.validity().not_after;
+            if time <= earliest.time && ca.as_raw() != leaf.as_raw() {
+                earliest = Self { time, is_of_ca: true };
+            }
+        }
+        Ok(earliest)
+    }
+
+    /// Whether a CA expires at this time, so that renewing only the leaf does not help.
+    pub fn is_of_ca(self) -> bool {
+        self.is_of_ca
     }
 
     /// Returns the expiry time in seconds since the Unix epoch.
     pub fn unix_seconds(self) -> i64 {
-        self.0.timestamp()
+        self.time.timestamp()
     }
 
     /// Whether the certificate has expired at `now`.
@@ -33,7 +58,7 @@ impl Expiry {
 /// Formats like `openssl x509 -enddate`, but with a numeric time zone.
 impl fmt::Display for Expiry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.time.fmt(f)
     }
 }
 
@@ -42,6 +67,7 @@ mod tests {
     use std::time::Duration;
 
     use pki::{Leaf, Valid};
+    use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 
     use super::*;
 
@@ -55,6 +81,38 @@ mod tests {
         let last = SystemTime::UNIX_EPOCH + Duration::from_secs(1_893_456_000);
         assert!(!expiry.has_passed(last));
         assert!(expiry.has_passed(last + Duration::from_secs(1)));
+    }
+
+    fn params(name: &str, year: i32) -> CertificateParams {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = date_time_ymd(year, 1, 1);
+        params
+    }
+
+    #[test]
+    fn a_chain_expires_with_its_first_certificate_and_other_cas_do_not_count() {
+        let [root_key, team_key, other_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let sign = |name, year, key: &KeyPair, ca, ca_key: &KeyPair| {
+            let issuer = Issuer::new(params(ca, year), ca_key);
+            params(name, year).signed_by(key, &issuer).unwrap().der().clone()
+        };
+        let root = |year| sign("root", year, &root_key, "root", &root_key);
+        let team = |year| sign("team", year, &team_key, "root", &root_key);
+        let namesake = sign("root", 2020, &other_key, "root", &other_key);
+        let leaf = sign("leaf", 2040, &other_key, "team", &team_key);
+
+        for (cas, year, is_of_ca) in [
+            (vec![], 2040, false),
+            (vec![team(2050), namesake, root(2060)], 2040, false),
+            (vec![team(2030), root(2060)], 2030, true),
+            (vec![root(2035), team(2050)], 2035, true),
+            (vec![team(2040)], 2040, true),
+            (vec![team(2050), root(2020), root(2060)], 2040, false),
+        ] {
+            let expiry = Expiry::of_chain(&leaf, &cas).unwrap();
+            assert_eq!((expiry.time.to_datetime().year(), expiry.is_of_ca), (year, is_of_ca));
+        }
     }
 
     #[test]

@@ -54,9 +54,10 @@ impl Files {
 
     /// Reads and parses each file once.
     pub fn read(&self) -> Result<Credentials, CertificateError> {
-        let (chain, expiry) = read_chain(&self.chain)?;
+        let chain = read_certificates(&self.chain)?;
         let key = read_key(&self.key)?;
         let full = self.ca_bundle.as_deref().map_or(Ok(Vec::new()), read_certificates)?;
+        let expiry = chain_expiry(&self.chain, &chain, &full)?;
         let client_only = self.read_client_only(&full)?;
         let roots = root_store(self.ca_bundle.as_deref(), full)?.into();
         let client_only_roots = root_store(self.client_only_ca.as_deref(), client_only)?.into();
@@ -86,13 +87,15 @@ fn root_store(
     Ok(roots)
 }
 
-/// Reads a chain, and the expiry time of its leaf certificate.
-fn read_chain(path: &Path) -> Result<(Vec<CertificateDer<'static>>, Expiry), CertificateError> {
-    let chain = read_certificates(path)?;
-    let own = chain.first().expect("a file without certificates is rejected");
-    let expiry = Expiry::of(own)
-        .map_err(|error| CertificateError(format!("{}: {error}", path.display())))?;
-    Ok((chain, expiry))
+fn chain_expiry(
+    path: &Path,
+    chain: &[CertificateDer<'_>],
+    trusted: &[CertificateDer<'_>],
+) -> Result<Expiry, CertificateError> {
+    let (leaf, intermediates) =
+        chain.split_first().expect("a file without certificates is rejected");
+    Expiry::of_chain(leaf, &[intermediates, trusted].concat())
+        .map_err(|error| CertificateError(format!("{}: {error}", path.display())))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {

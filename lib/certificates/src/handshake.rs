@@ -82,10 +82,12 @@ fn reason_of_certificate(error: &CertificateError, trusted: &str) -> String {
         // handshake signature is invalid. The two cases cannot be distinguished here.
         CertificateError::BadSignature => format!(
             "the remote certificate is signed by a CA that this node does not trust, or the remote \
-             key does not match it: check that the CA is in {trusted}"
+             key does not match it: check that the CA is in {trusted}; a CA that was renewed with \
+             a new key is another CA"
         ),
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the remote certificate has expired: renew it, or correct this node's clock".to_owned()
+            "the remote certificate has expired: renew it or its CA, or correct this node's clock"
+                .to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "the remote certificate is not valid yet: correct the clock of this node or of the \
@@ -118,8 +120,8 @@ fn reason_of_alert(alert: AlertDescription) -> String {
                 .to_owned()
         }
         AlertDescription::CertificateExpired => {
-            "the remote end reports that this node's certificate has expired: renew it, or correct \
-             the remote clock"
+            "the remote end reports that this node's certificate has expired: renew it or its CA, \
+             or correct the remote clock"
                 .to_owned()
         }
         AlertDescription::BadCertificate

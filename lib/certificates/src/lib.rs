@@ -7,10 +7,11 @@
 //! * [`mod@subject`] reads the name and role of a certificate's holder.
 //! * [`trust`] limits that role by the certificate's CA.
 //! * [`shared`] checks a certificate that several nodes share.
-//! * [`expiry`] reads when a certificate expires.
+//! * [`chain`] finds the CAs above a certificate, and [`expiry`] the first of them to expire.
 //!
 //! This crate opens no sockets: the client listeners and the peer transport do.
 
+pub mod chain;
 pub mod credentials;
 pub mod expiry;
 pub mod files;

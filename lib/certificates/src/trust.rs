@@ -11,9 +11,8 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use x509_parser::oid_registry::OID_PKCS1_SHA1WITHRSA;
-use x509_parser::prelude::X509Certificate;
 
+use crate::chain::{has_signed, is_root, key};
 use crate::credentials::{Credentials, provider};
 use crate::subject::{self, Subject};
 use crate::x509;
@@ -115,23 +114,6 @@ pub(crate) fn client_only_cas(
         }
     }
     Ok(trusted)
-}
-
-fn is_root(ca: &X509Certificate<'_>) -> bool {
-    // Old roots have signed themselves with SHA-1, which rustls does not verify.
-    let is_legacy = ca.signature_algorithm.algorithm == OID_PKCS1_SHA1WITHRSA;
-    has_signed(ca, ca) || (is_legacy && ca.issuer() == ca.subject())
-}
-
-fn has_signed(issuer: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> bool {
-    let signed = ca.tbs_certificate.as_ref();
-    let signature = &ca.signature_value.data;
-    let mut algorithms = provider().signature_verification_algorithms.all.iter();
-    algorithms.any(|algorithm| algorithm.verify_signature(key(issuer), signed, signature).is_ok())
-}
-
-fn key<'c>(ca: &'c X509Certificate<'_>) -> &'c [u8] {
-    &ca.tbs_certificate.subject_pki.subject_public_key.data
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use api::limits;
 use api::status::{Diagnostics, Status};
 use serde::Serialize;
 
+use crate::clock;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::options::{HEADER_BYTES_MAX, Options, STREAMS_MAX};
@@ -31,6 +32,7 @@ impl FullStatus {
         let mut diagnostics = state.service.diagnostics();
         diagnostics.release = Some(env!("CARGO_PKG_VERSION").to_owned());
         diagnostics.etcd_ports = state.etcd_ports.lock().clone();
+        diagnostics.expiring_certificates = state.expiries.expiring(clock::now_ms());
         state.plaintext.report(&mut diagnostics);
         Self { status, diagnostics }
     }

@@ -1,11 +1,15 @@
-//! Tracks when the certificates in use expire, for metrics.
+//! Tracks when the certificates in use expire, for metrics and health.
 //!
 //! A certificate is recorded here when it is loaded or replaced.
 
 use std::collections::BTreeMap;
 
+use api::status::ExpiringCertificate;
 use certificates::Expiry;
 use parking_lot::Mutex;
+
+/// Health warns this long before an expiry, as the alert rule does.
+const WARNING_MS: u64 = 14 * 24 * 3_600_000;
 
 /// What a certificate is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +49,19 @@ impl Expiries {
     /// Returns the latest expiry for each role.
     pub(crate) fn read(&self) -> BTreeMap<Role, Expiry> {
         self.by_role.lock().clone()
+    }
+
+    /// Returns the certificates that have expired, or soon will.
+    pub(crate) fn expiring(&self, now_ms: u64) -> Vec<ExpiringCertificate> {
+        let all = self.read().into_iter().map(|(role, expiry)| {
+            let mut certificate = ExpiringCertificate::default();
+            certificate.role = role.name().to_owned();
+            certificate.ca = expiry.is_of_ca();
+            certificate.expires_ms = u64::try_from(expiry.unix_seconds()).unwrap_or(0) * 1_000;
+            certificate.expired = certificate.expires_ms < now_ms;
+            certificate
+        });
+        all.filter(|certificate| certificate.expires_ms < now_ms + WARNING_MS).collect()
     }
 }
 

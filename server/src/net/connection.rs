@@ -171,8 +171,8 @@ impl ListenerContext {
         let mut caller = Caller::of(remote.ip(), config.identify(session));
         caller.tls = caller.is_proxy.then(|| Arc::clone(tls));
         if caller.is_proxy
-            && let Some(shown) = session.peer_certificates().and_then(<[_]>::first)
-            && let Ok(expiry) = Expiry::of(shown)
+            && let Some([leaf, cas @ ..]) = session.peer_certificates()
+            && let Ok(expiry) = Expiry::of_chain(leaf, cas)
         {
             self.routes.state.expiries.record(Role::Proxy, expiry);
         }

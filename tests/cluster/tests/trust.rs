@@ -381,6 +381,9 @@ async fn expired_certificates_are_rejected_until_they_are_renewed() {
     says(cluster.node(0), &["WARN", DIALLED, &node, expired]).await;
     says(cluster.node(0), &["WARN", PEER_REJECTED, expired]).await;
     serves(&cluster, "while two are rejected").await;
+    let status = cluster.shell("rdbctl status -o json").ok();
+    let problem = format!("the peer certificate at {} expired at 2001", names[4]);
+    assert!(status.contains(&problem), "{status}");
 
     let _renewed = (own.issue("https", &at_clients), own.issue("peer", &at_peers));
     for node in &cluster.nodes[3..] {

@@ -36,6 +36,7 @@ impl Report {
                     node.configured_zone = diagnostics.zone.take();
                     node.peers = std::mem::take(&mut diagnostics.peers);
                     node.etcd_ports = std::mem::take(&mut diagnostics.etcd_ports);
+                    node.expiring_certificates.clone_from(&diagnostics.expiring_certificates);
                 }
             }
             for group in &mut self.groups {

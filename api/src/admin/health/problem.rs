@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
-use super::{placement, stalls};
+use super::{certificates, placement, stalls};
 use crate::auth::audit::time_text;
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use crate::majority;
@@ -66,6 +66,7 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     problems.extend(report.hashed_etcd_stores.iter().map(|name| hashed_etcd_store(name)));
     etcd_ports(report, &mut problems);
     problems.extend(stalls::problems(report));
+    problems.extend(certificates::problems(report));
     nodes(report, &mut problems);
     problems.extend(placement::problems(report));
     for group in &report.groups {

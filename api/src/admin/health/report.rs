@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::auth::auth_warnings;
 use super::zones::ZoneHealth;
 use crate::cluster::{
     self, ClusterSettings, GroupState, NodeState, Overview, PlacementStatus, Role, Step, Transfer,
@@ -18,8 +19,8 @@ use crate::quota::QuotaUsage;
 use crate::schedule::Backups;
 use crate::stall::Stall;
 use crate::status::{
-    Diagnostics, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status,
-    StorageStatus,
+    Diagnostics, ExpiringCertificate, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus,
+    SnapshotStatus, Status, StorageStatus,
 };
 
 /// The result of asking one endpoint for its status.
@@ -151,6 +152,9 @@ pub struct NodeHealth {
     /// The lookup or TLS error that keeps another node from connecting to this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dial_error: Option<String>,
+    /// The node's certificates that have expired, or do so within 14 days.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub expiring_certificates: Vec<ExpiringCertificate>,
 }
 
 /// A Raft group of the cluster.
@@ -292,16 +296,6 @@ impl GroupHealth {
     pub fn voters_up(&self) -> (usize, usize) {
         (self.voters().filter(|replica| replica.up).count(), self.voters().count())
     }
-}
-
-fn auth_warnings(statuses: &[&Status]) -> Vec<String> {
-    let mut nodes = BTreeMap::<_, Vec<&str>>::new();
-    for status in statuses {
-        for warning in status.auth.unwrap_or_default().warnings() {
-            nodes.entry(warning).or_default().push(&status.node);
-        }
-    }
-    nodes.iter().map(|(warning, nodes)| format!("{}: {warning}", nodes.join(", "))).collect()
 }
 
 /// Whether the node id was removed, or a newer id has taken over its name.

@@ -95,11 +95,12 @@ impl<T> Watched<T> {
         self.expiries.record(self.role, expiry);
         if expiry.has_passed(SystemTime::now()) && self.expired != Some(expiry) {
             self.expired = Some(expiry);
+            let which = if expiry.is_of_ca() { "a CA of " } else { "" };
             tracing::error!(
                 listener = self.listener,
                 file = %self.files.files().chain.display(),
                 expired = expiry.to_string(),
-                "this node's certificate has expired and will be rejected: renew it"
+                "{which}this node's certificate has expired and will be rejected: renew it"
             );
         }
     }

@@ -138,8 +138,8 @@ metrics! {
     HANDSHAKES_FAILED: Counter "rdb_tls_handshakes_failed_total" [],
         "TLS handshakes of clients that failed or took too long.";
     CERTIFICATE_EXPIRY: Gauge "rdb_tls_cert_expiry_timestamp_seconds" ["role"],
-        "When the certificate in use expires, in Unix time: the one for clients (https), the one \
-         for nodes (peer), and the one that the proxy presented last (proxy).";
+        "When the certificate in use or a CA above it expires, in Unix time: the one for clients \
+         (https), the one for nodes (peer), and the one that the proxy presented last (proxy).";
 
     CLUSTER_VERSION: Gauge "rdb_cluster_version" [],
         "The topology version that this node knows. It grows with every change of nodes, groups, \
