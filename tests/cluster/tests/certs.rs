@@ -1,6 +1,8 @@
 //! Tests `rdb certs` against OpenSSL.
 
-use tests::shell;
+use std::path::Path;
+
+use tests::{Cluster, Options, shell};
 
 #[test]
 fn certs_signs_with_every_key_format_until_the_ca_expires() {
@@ -30,4 +32,60 @@ fn certs_signs_with_every_key_format_until_the_ca_expires() {
         let output = shell::command(folder.path(), &script).output().unwrap();
         assert!(output.status.success(), "{generate}: {output:?}");
     }
+}
+
+/// Creates the CAs `root` for two days, `team` below it, and `other` with the name of `team`.
+const CAS: &str = "set -e
+    new() { openssl req -x509 -newkey ed25519 -nodes -keyout $1.key -out $1.crt \"${@:2}\"; }
+    new root -subj /CN=root -days 2
+    new team -subj /CN=team -days 900 -CA root.crt -CAkey root.key
+    new other -subj /CN=team -days 900";
+
+fn run_with_cas(folder: &Path, script: &str) {
+    let output = shell::command(folder, &format!("{CAS}\n{script}")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_trusts_only_the_root_connects_and_is_warned_of_its_expiry() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let issue = "rdb certs --ca-cert team.crt --ca-key team.key --ca-chain root.crt \
+        --out out --node db1";
+    run_with_cas(cluster.root(), issue);
+
+    let out = cluster.root().join("out");
+    let mut words = vec!["env".to_owned()];
+    for (setting, file) in [("CERT", "node.crt"), ("KEY", "node.key"), ("CLIENT_CA", "ca.crt")] {
+        words.push(format!("RDB_HTTPS_{setting}={}", out.join(file).display()));
+    }
+    cluster.node(0).terminate();
+    cluster.node(0).start_through(&words);
+
+    let flags = format!("--cacert root.crt -e {} -o table", cluster.node(0).client.base());
+    let script = format!("unset RDBCTL_ENDPOINTS; rdbctl wait {flags} && rdbctl status {flags}");
+    let status = cluster.shell(&script).ok();
+    assert!(status.contains("a CA of the https certificate at rdb_replica_0 expires"), "{status}");
+    assert!(!status.contains("peer certificate"), "{status}");
+}
+
+#[test]
+fn a_renewal_replaces_the_certificate_unless_the_ca_has_a_new_key() {
+    let script = r#"certs='rdb certs --ca-cert ca/crt --ca-key ca/key --out out --node db1'
+        use() { mkdir -p $1 && cp $1.crt $1/crt && cp $1.key $1/key && ln -sfn $1 ca; }
+        await() { until grep "$1" log; do sleep 0.1; done; }
+        use team
+        $certs --lifetime 1h
+        openssl x509 -in out/node.crt -checkend 1800
+        openssl x509 -in out/node.crt -checkend 3700 && exit 1
+        cp -r out first
+
+        use other
+        $certs --lifetime 1h --renew 2>log &
+        trap "kill $!" EXIT
+        await 'has a new key'
+        diff -r first out
+        use team
+        await 'issued node.crt'
+        ! cmp first/node.crt out/node.crt"#;
+    run_with_cas(tempfile::tempdir().unwrap().path(), script);
 }

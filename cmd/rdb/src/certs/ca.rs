@@ -3,9 +3,11 @@
 use std::fmt::Display;
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use rcgen::{Certificate, CertificateParams, Issuer, KeyPair, SignatureAlgorithm};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use certificates::chain;
+use rcgen::{CertificateParams, Issuer, KeyPair, SignatureAlgorithm};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -19,7 +21,7 @@ use crate::exit::Failure;
 /// A CA whose key is loaded.
 pub(super) struct Ca {
     bundle: Vec<u8>,
-    roots: Arc<RootCertStore>,
+    known_cas: Vec<CertificateDer<'static>>,
     expiry: ASN1Time,
     issuer: Issuer<'static, CaKey>,
 }
@@ -57,9 +59,14 @@ impl Ca {
         })?;
         let issuer =
             Issuer::from_ca_cert_der(&der, key).map_err(|error| unusable(cert_file, error))?;
-        let mut roots = RootCertStore::empty();
-        roots.add(der.clone()).map_err(|error| unusable(cert_file, error))?;
-        Ok(Self { bundle, roots: Arc::new(roots), expiry, issuer })
+        Ok(Self { known_cas: parse_all(&bundle), bundle, expiry, issuer })
+    }
+
+    /// Adds CAs that may be above this one, without trusting them.
+    pub(super) fn add_issuers(&mut self, file: &Path) -> Result<(), Failure> {
+        let pem = fs::read(file).map_err(|error| unusable(file, error))?;
+        self.known_cas.extend(parse_all(&pem));
+        Ok(())
     }
 
     /// Returns the contents of the certificate file.
@@ -67,27 +74,52 @@ impl Ca {
         &self.bundle
     }
 
-    /// Issues a certificate, and verifies it as a node would. It is valid for as long as the CA,
-    /// because nothing renews it while its node runs.
+    /// Issues a certificate that expires after `lifetime` or with the CA, whichever comes first.
+    /// Returns it in PEM, followed by the chain of an intermediate CA.
     pub(super) fn sign(
         &self,
         mut params: CertificateParams,
         key: &KeyPair,
-    ) -> Result<Certificate, Failure> {
-        params.not_after = self.expiry.to_datetime();
-        let certificate = params.signed_by(key, &self.issuer)?;
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider().into())
-                .build()
-                .map_err(Failure::cannot("verify the certificate"))?;
-        verifier.verify_client_cert(certificate.der(), &[], UnixTime::now()).map_err(|error| {
+        lifetime: Option<Duration>,
+    ) -> Result<String, Failure> {
+        let ca_end = SystemTime::from(self.expiry.to_datetime());
+        let own_end = lifetime.and_then(|lifetime| SystemTime::now().checked_add(lifetime));
+        params.not_after = own_end.map_or(ca_end, |end| end.min(ca_end)).into();
+        let leaf = params.signed_by(key, &self.issuer)?;
+
+        let mut pem = leaf.pem();
+        pem.extend(chain::to_send(leaf.der(), &self.known_cas).iter().map(to_pem));
+        verify(&pem, &self.bundle).map_err(|error| {
             Failure::usage(format!(
                 "nodes would reject the certificate: {error}\n\
                  hint: --ca-key must belong to the first certificate in --ca-cert"
             ))
         })?;
-        Ok(certificate)
+        Ok(pem)
     }
+}
+
+/// Verifies a chain as a node would that has the `trusted` CAs. Both are in PEM.
+pub(super) fn verify(chain: &str, trusted: &[u8]) -> Result<(), String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(parse_all(trusted));
+    let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider().into());
+    let verifier = builder.build().map_err(|error| error.to_string())?;
+
+    let chain = parse_all(chain.as_bytes());
+    let (leaf, intermediates) = chain.split_first().ok_or("the chain is empty")?;
+    let verified = verifier.verify_client_cert(leaf, intermediates, UnixTime::now());
+    verified.map(drop).map_err(|error| error.to_string())
+}
+
+fn parse_all(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect()
+}
+
+fn to_pem(certificate: &CertificateDer<'_>) -> String {
+    const BYTES_PER_LINE: usize = 48;
+    let lines = certificate.chunks(BYTES_PER_LINE).map(|line| BASE64_STANDARD.encode(line) + "\n");
+    format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines))
 }
 
 impl CaKey {
