@@ -222,7 +222,8 @@ async fn scaling_drains_first_and_removes_only_stopped_nodes() {
     let scale =
         |args: &str| cluster.shell(&format!("rdbctl node scale {args} --prefix rdb_replica_"));
     cluster.shell("rdbctl put users alice 1").ok();
-    scale("prepare --from 5 --to 3").ok();
+    scale("prepare --from 5 --to 1").fails(2, "cannot shrink below 3");
+    scale("prepare --from 5 --to 3 --check-restart").ok();
     assert_eq!(state(&cluster.overview().await, cluster.node(3)), NodeState::Drained);
     scale("finish --to 3 --for 1s").fails(8, "is still running");
 
@@ -239,4 +240,24 @@ async fn scaling_drains_first_and_removes_only_stopped_nodes() {
     assert_eq!(overview.nodes.len(), 4);
     assert_eq!(state(&overview, cluster.node(3)), NodeState::Active);
     assert_eq!(cluster.shell("rdbctl get users alice").ok().trim(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scaling_warns_of_a_lost_zone_and_stops_no_second_node() {
+    let options = Options::default().nodes(5).groups(1).zones("a,a,b,b,c");
+    let cluster = Cluster::start_with(options).await;
+    let prepare = "rdbctl node scale prepare --prefix rdb_replica_ --to 3 --check-restart";
+    cluster.shell("rdbctl wait --zones 3").ok();
+
+    let drained = cluster.shell(&format!("{prepare} --from 5 2>&1")).ok();
+    assert!(drained.contains("warning: no node stays in zone c"), "{drained}");
+    cluster.shell("rdbctl wait --nodes 3 --zones 3 --for 5s").fails(5, "2 of 3 zones");
+
+    cluster.node(0).kill();
+    until("a rejection", Duration::from_secs(60), async || {
+        let checked = cluster.shell(&format!("{prepare} --from 3 --for 3s"));
+        let is_refused = checked.code == Some(5) && checked.err.contains("rdb_replica_0 is not");
+        is_refused.then_some(()).ok_or_else(|| format!("{checked:?}"))
+    })
+    .await;
 }

@@ -33,6 +33,9 @@ pub(super) struct WaitArgs {
     /// endpoint].
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(1..))]
     nodes: Option<u32>,
+    /// Also wait until the data nodes are in at least this many zones.
+    #[arg(long, value_name = "ZONES")]
+    zones: Option<usize>,
     /// Maximum time to wait.
     #[arg(
         long = "for",
@@ -49,15 +52,15 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
     let deadline = started + args.max_wait;
     let mut progress = output::progress(connection.verbosity);
     let mut reason = "no endpoint responded in time".to_owned();
-    while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
-        let silent = seen.iter().map(|seen| (&*seen.endpoint, seen.status.as_ref().err()));
+    while let Ok(seen) = timeout_at(deadline, connection.client.diagnose()).await {
+        let silent = seen.iter().map(|(seen, _)| (&*seen.endpoint, seen.status.as_ref().err()));
         // Waiting cannot fix missing credentials or permissions.
         if let Some(denied) = all_failed(silent, NO_STATUS).filter(|it| it.exit == Exit::Denied) {
             return Err(denied);
         }
-        let report = report::of(&seen);
+        let report = report::diagnosed(seen);
         let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
-        match missing(&report, args.nodes) {
+        match missing(&report, args.nodes).or_else(|| zones(&report, args.zones?)) {
             None if is_early && report.may_miss_a_failure() => {
                 reason = "an endpoint is not responding; its node may have just failed".to_owned();
             }
@@ -181,6 +184,11 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
     // A user who lists endpoints without --nodes expects to use all of them afterwards.
     let silent = silent(report).filter(|_| nodes.is_none())?;
     Some(format!("no status from {silent}"))
+}
+
+fn zones(report: &Report, wanted: usize) -> Option<String> {
+    let found = report.data_zones();
+    (found < wanted).then(|| format!("the nodes are in {found} of {wanted} zones"))
 }
 
 fn ready(report: &Report) -> usize {

@@ -2,6 +2,9 @@
 //!
 //! A node is removed only after it has stopped, because with `node.rejoin` it would join again.
 
+mod restart;
+mod zones;
+
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -11,8 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::admin::progress::steps_left;
 use crate::admin::unfinished;
+use crate::commands::status::report;
 use crate::context::Connection;
-use crate::error::{CommandError, RequestKind, read_error};
+use crate::error::{CommandError, RequestKind, read_error, usage};
 use crate::exit::Exit;
 use crate::output::{self, Output};
 use crate::table::escape_field;
@@ -20,6 +24,9 @@ use crate::value::duration;
 
 /// The pause between two rounds, each of which may submit operations.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A cluster does not drain its last nodes.
+const NODES_MIN: u32 = 3;
 
 /// Resize a set of nodes that are numbered from 0, such as the pods of a StatefulSet.
 #[derive(Debug, Subcommand)]
@@ -33,10 +40,14 @@ pub(crate) enum ScaleCommand {
     #[command(after_help = "Example:
   rdbctl node scale prepare --prefix rdb- --from 5 --to 3")]
     Prepare {
-        /// Current number of nodes. Unless it is above --to, the command does nothing. Without it,
-        /// an unreachable cluster counts as not created yet.
+        /// Current number of nodes. Unless it is above --to, nothing is drained. Without it, an
+        /// unreachable cluster counts as not created yet.
         #[arg(long, env = "RDBCTL_SCALE_FROM", value_name = "NODES")]
         from: Option<u32>,
+        /// Exit with code 5 if a node that stays is down, unless it has the highest number and so
+        /// restarts first. A full disk counts as down only below its floor.
+        #[arg(long, env = "RDBCTL_SCALE_CHECK_RESTART")]
+        check_restart: bool,
         #[command(flatten)]
         args: ScaleArgs,
     },
@@ -53,11 +64,22 @@ pub(crate) struct ScaleArgs {
     #[arg(long)]
     prefix: String,
     /// New number of nodes.
-    #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(3..))]
+    #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(1..))]
     to: u32,
     /// Stop waiting after this long, with exit code 8 [default: no limit].
     #[arg(long = "for", value_name = "TIME", value_parser = duration)]
     max_wait: Option<Duration>,
+}
+
+impl ScaleArgs {
+    /// Returns the number in a node's name, if the node belongs to the set.
+    fn number(&self, name: &str) -> Option<u32> {
+        name.strip_prefix(&self.prefix)?.parse().ok()
+    }
+
+    fn is_surplus(&self, name: &str) -> bool {
+        self.number(name).is_some_and(|number| number >= self.to)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,23 +100,11 @@ pub(super) async fn run(
     command: &ScaleCommand,
 ) -> Result<Output, CommandError> {
     let note = match command {
-        // This must not need the cluster, or it would block the upgrade that repairs it.
-        ScaleCommand::Prepare { from: Some(from), args } if *from <= args.to => {
-            "no node is surplus"
-        }
-        ScaleCommand::Prepare { from, args } => {
-            match connection.client.overview().await.map_err(read_error) {
-                Err(CommandError { exit: Exit::Unreachable | Exit::Unavailable, .. })
-                    if from.is_none() =>
-                {
-                    "warning: no cluster responds, so nothing was drained"
-                }
-                Err(error) => return Err(error),
-                Ok(_) => {
-                    converge(connection, args, Phase::Prepare).await?;
-                    "the surplus nodes are drained, and can be stopped"
-                }
+        ScaleCommand::Prepare { from, check_restart, args } => {
+            if *check_restart {
+                Box::pin(restart::check(connection, args)).await?;
             }
+            Box::pin(prepare(connection, *from, args)).await?
         }
         ScaleCommand::Finish(args) => {
             converge(connection, args, Phase::Finish).await?;
@@ -102,6 +112,33 @@ pub(super) async fn run(
         }
     };
     Ok(Output { note: Some(note.to_owned()), ..Output::default() })
+}
+
+/// Drains the surplus nodes, and returns the closing note.
+async fn prepare(
+    connection: &Connection,
+    from: Option<u32>,
+    args: &ScaleArgs,
+) -> Result<&'static str, CommandError> {
+    // This must not need the cluster, or it would block the upgrade that repairs it.
+    if from.is_some_and(|from| from <= args.to) {
+        return Ok("no node is surplus");
+    }
+    let client = &connection.client;
+    match client.overview().await.map_err(read_error) {
+        Err(CommandError { exit: Exit::Unreachable | Exit::Unavailable, .. }) if from.is_none() => {
+            return Ok("warning: no cluster responds, so nothing was drained");
+        }
+        result => drop(result?),
+    }
+
+    let before = report::of_cluster(client, client.diagnose().await).await;
+    converge(connection, args, Phase::Prepare).await?;
+    let after = report::of_cluster(client, client.diagnose().await).await;
+    for warning in zones::warnings(&before, &after, args) {
+        output::note(format_args!("warning: {}", escape_field(&warning)));
+    }
+    Ok("the surplus nodes are drained, and can be stopped")
 }
 
 /// Runs rounds until no node needs anything.
@@ -142,6 +179,11 @@ async fn round(
     last_plan: &mut Plan,
 ) -> Result<Option<String>, CommandError> {
     let overview = client.overview().await.map_err(read_error)?;
+    if args.to < NODES_MIN && overview.nodes.iter().any(|node| args.is_surplus(&node.name)) {
+        let message = format!("a cluster cannot shrink below {NODES_MIN} nodes");
+        return Err(usage(message, "restore a backup into a smaller cluster instead"));
+    }
+
     let pending = "waiting for the cluster to apply a change";
     if !overview.knows(last_plan) {
         return Ok(Some(pending.to_owned()));
@@ -169,7 +211,7 @@ fn steps(overview: &Overview, args: &ScaleArgs, phase: Phase) -> Vec<Step> {
     let mut staying = Vec::new();
     let mut surplus = Vec::new();
     for node in &overview.nodes {
-        let Some(Ok(number)) = node.name.strip_prefix(&args.prefix).map(str::parse::<u32>) else {
+        let Some(number) = args.number(&node.name) else {
             continue;
         };
         if number >= args.to {
