@@ -1,6 +1,9 @@
 # Alerting rules for rdb. Severity `page` means that requests fail or soon will, and needs
 # attention now. Severity `ticket` can wait for working hours.
 #
+# The labels cluster, namespace and service tell clusters apart, and any of them may be missing.
+#
+# The Helm chart has a copy of deploy/prometheus/alerts.yml in its folder files.
 # Each rule has a test in alerts_test.yml, and a `runbook` link to a section in docs/operations.
 
 groups:
@@ -8,7 +11,7 @@ groups:
     rules:
       - alert: RdbNoLeader
         # Fires only if no scraped node knows a leader, so one isolated node does not trigger it.
-        expr: max by (group) (rdb_raft_has_leader) == 0
+        expr: max by (cluster, namespace, service, group) (rdb_raft_has_leader) == 0
         for: 15s
         labels:
           severity: page
@@ -21,7 +24,7 @@ groups:
 
       - alert: RdbUnavailable
         # Also covers groups that report no metrics, because none of their replicas is open.
-        expr: min(rdb_cluster_warnings{code="no_majority"}) > 0
+        expr: min by (cluster, namespace, service) (rdb_cluster_warnings{code="no_majority"}) > 0
         for: 15s
         labels:
           severity: page
@@ -35,9 +38,9 @@ groups:
       - alert: RdbNodeCutOff
         # Such a node stays ready, and responds to scrapes. RdbNodeStalled covers one at fault.
         expr: |
-          max by (instance) (rdb_cluster_warnings{code="no_majority"}) > 0
-            and on () min(rdb_cluster_warnings{code="no_majority"}) == 0
-            unless on (instance) rdb_at_fault == 1
+          max by (cluster, namespace, service, instance) (rdb_cluster_warnings{code="no_majority"}) > 0
+            and on (cluster, namespace, service) min by (cluster, namespace, service) (rdb_cluster_warnings{code="no_majority"}) == 0
+            unless on (cluster, namespace, service, instance) rdb_at_fault == 1
         for: 1m
         labels:
           severity: page
@@ -49,7 +52,7 @@ groups:
           runbook: docs/operations/troubleshooting.md#no-leader
 
       - alert: RdbSecondCluster
-        expr: max(rdb_foreign_peers) > 0
+        expr: max by (cluster, namespace, service) (rdb_foreign_peers) > 0
         for: 15s
         labels:
           severity: page
@@ -61,7 +64,7 @@ groups:
           runbook: docs/operations/troubleshooting.md#a-second-cluster
 
       - alert: RdbLeadersChangeOften
-        expr: max by (group) (increase(rdb_raft_leader_changes_total[10m])) > 5
+        expr: max by (cluster, namespace, service, group) (increase(rdb_raft_leader_changes_total[10m])) > 5
         for: 5m
         labels:
           severity: ticket
@@ -84,10 +87,29 @@ groups:
             majority of their voters. Run rdbctl status to see how many more nodes may fail.
           runbook: docs/operations/troubleshooting.md#a-node-is-lost
 
+      - alert: RdbTargetsMissing
+        # A pod without an address is no target, so RdbNodeDown misses it. The first `unless` ignores
+        # targets that have only gained the label service.
+        expr: |
+          group by (cluster, namespace, service) (
+            last_over_time(up{job="rdb"}[1d]) unless on (cluster, namespace, instance) up{job="rdb"}
+              or last_over_time(up{job="rdb",service!=""}[1d])
+          ) unless group by (cluster, namespace, service) (up{job="rdb"})
+            or on () absent(up{job="rdb"})
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "Prometheus has no targets for a cluster"
+          description: >-
+            Its pods are gone, or are not discovered, so no other alert can fire. If you have
+            removed the cluster, silence this alert for a day.
+          runbook: docs/operations/monitoring.md#several-clusters
+
       - alert: RdbNodeStalled
         # A node is never at fault if the others cannot do without it.
         expr: |
-          max by (instance, stage) (
+          max by (cluster, namespace, service, instance, stage) (
             rdb_at_fault == 1 or rdb_stalled_seconds{stage=~"sync|checkpoint|apply"} > 30
           )
         for: 1m
@@ -102,7 +124,7 @@ groups:
 
       - alert: RdbNodeNotReady
         # RdbChangeStalls covers a node that joins for a long time, and RdbNodeStalled `progress`.
-        expr: min by (instance, name) (rdb_healthcheck{type="readyz", name!~"joined|progress"}) == 0
+        expr: min by (cluster, namespace, service, instance, name) (rdb_healthcheck{type="readyz", name!~"joined|progress"}) == 0
         for: 2m
         labels:
           severity: page
@@ -115,8 +137,8 @@ groups:
 
       - alert: RdbRequestsFail
         expr: |
-          sum(rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
-            / sum(rate(rdb_requests_total[5m])) > 0.01
+          sum by (cluster, namespace, service) (rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
+            / sum by (cluster, namespace, service) (rate(rdb_requests_total[5m])) > 0.01
         for: 5m
         labels:
           severity: page
@@ -141,7 +163,7 @@ groups:
   - name: rdb-replication
     rules:
       - alert: RdbReplicaLags
-        expr: max by (group, peer) (rdb_raft_commit_lag_entries) > 1000
+        expr: max by (cluster, namespace, service, group, peer) (rdb_raft_commit_lag_entries) > 1000
         for: 5m
         labels:
           severity: ticket
@@ -184,8 +206,8 @@ groups:
         # The minimum ignores a node that is cut off. With fewer than three zones, some zone is
         # always at risk.
         expr: |
-          min by (zone) (rdb_zone_groups_at_risk) > 0
-            and on () min(rdb_cluster_data_zones) >= 3
+          min by (cluster, namespace, service, zone) (rdb_zone_groups_at_risk) > 0
+            and on (cluster, namespace, service) min by (cluster, namespace, service) (rdb_cluster_data_zones) >= 3
         for: 15m
         labels:
           severity: ticket
@@ -199,9 +221,10 @@ groups:
       - alert: RdbNoSpareNode
         # Ignore isolated nodes, which consider all other nodes dead.
         expr: |
-          max(rdb_cluster_warnings{code="no_spare"}
-            unless on (instance) rdb_cluster_warnings{code="no_majority"} > 0
-            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+          max by (cluster, namespace, service) (rdb_cluster_warnings{code="no_spare"}
+            unless on (cluster, namespace, service, instance) rdb_cluster_warnings{code="no_majority"} > 0
+            and on (cluster, namespace, service, instance) rdb_cluster_version
+              == on (cluster, namespace, service) group_left max by (cluster, namespace, service) (rdb_cluster_version)) > 0
         for: 1m
         labels:
           severity: page
@@ -214,8 +237,9 @@ groups:
 
       - alert: RdbUpgradePending
         expr: |
-          max(rdb_cluster_warnings{code="upgrade_pending"}
-            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+          max by (cluster, namespace, service) (rdb_cluster_warnings{code="upgrade_pending"}
+            and on (cluster, namespace, service, instance) rdb_cluster_version
+              == on (cluster, namespace, service) group_left max by (cluster, namespace, service) (rdb_cluster_version)) > 0
         for: 1h
         labels:
           severity: ticket
@@ -229,8 +253,9 @@ groups:
 
       - alert: RdbChangeStalls
         expr: |
-          max(rdb_cluster_steps_pending
-            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+          max by (cluster, namespace, service) (rdb_cluster_steps_pending
+            and on (cluster, namespace, service, instance) rdb_cluster_version
+              == on (cluster, namespace, service) group_left max by (cluster, namespace, service) (rdb_cluster_version)) > 0
         for: 1h
         labels:
           severity: ticket
@@ -243,8 +268,9 @@ groups:
 
       - alert: RdbNoGroups
         expr: |
-          max(rdb_cluster_warnings{code="no_groups"}
-            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+          max by (cluster, namespace, service) (rdb_cluster_warnings{code="no_groups"}
+            and on (cluster, namespace, service, instance) rdb_cluster_version
+              == on (cluster, namespace, service) group_left max by (cluster, namespace, service) (rdb_cluster_version)) > 0
         for: 5m
         labels:
           severity: page
@@ -256,9 +282,10 @@ groups:
 
       - alert: RdbMovesFail
         expr: |
-          max(rdb_cluster_warnings{code="moves_fail"}
-            unless on (instance) rdb_cluster_warnings{code="no_majority"} > 0
-            and on (instance) rdb_cluster_version == scalar(max(rdb_cluster_version))) > 0
+          max by (cluster, namespace, service) (rdb_cluster_warnings{code="moves_fail"}
+            unless on (cluster, namespace, service, instance) rdb_cluster_warnings{code="no_majority"} > 0
+            and on (cluster, namespace, service, instance) rdb_cluster_version
+              == on (cluster, namespace, service) group_left max by (cluster, namespace, service) (rdb_cluster_version)) > 0
         for: 10m
         labels:
           severity: ticket
@@ -284,7 +311,7 @@ groups:
           runbook: docs/operations/troubleshooting.md#the-disk-fills-up
 
       - alert: RdbDataDamaged
-        expr: sum by (instance) (rdb_storage_repairs) > 0
+        expr: sum by (cluster, namespace, service, instance) (rdb_storage_repairs) > 0
         labels:
           severity: ticket
         annotations:
@@ -295,7 +322,7 @@ groups:
           runbook: docs/operations/troubleshooting.md#damaged-data
 
       - alert: RdbQuotaNearlyFull
-        expr: max by (collection) (rdb_collection_quota_used_bytes / rdb_collection_quota_bytes) >= 0.8
+        expr: max by (cluster, namespace, service, collection) (rdb_collection_quota_used_bytes / rdb_collection_quota_bytes) >= 0.8
         for: 5m
         labels:
           severity: ticket
@@ -306,7 +333,7 @@ groups:
           runbook: docs/operations/quotas.md#when-a-quota-is-used-up
 
       - alert: RdbQuotaExceeded
-        expr: max by (collection) (rdb_collection_quota_exceeded) == 1
+        expr: max by (cluster, namespace, service, collection) (rdb_collection_quota_exceeded) == 1
         for: 1m
         labels:
           severity: page
@@ -319,9 +346,9 @@ groups:
         # If no node knows a backup, the time counts from the start of the first node with a schedule.
         expr: |
           time() - (
-            max(rdb_backup_last_success_timestamp_seconds > 0)
-            or min(rdb_server_start_timestamp_seconds and rdb_backup_period_seconds > 0)
-          ) > 2 * min(rdb_backup_period_seconds > 0)
+            max by (cluster, namespace, service) (rdb_backup_last_success_timestamp_seconds > 0)
+            or min by (cluster, namespace, service) (rdb_server_start_timestamp_seconds and rdb_backup_period_seconds > 0)
+          ) > 2 * min by (cluster, namespace, service) (rdb_backup_period_seconds > 0)
         for: 1m
         labels:
           severity: ticket
@@ -332,7 +359,7 @@ groups:
 
       - alert: RdbFsyncSlow
         expr: |
-          histogram_quantile(0.99, sum by (instance, le) (rate(rdb_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
+          histogram_quantile(0.99, sum by (cluster, namespace, service, instance, le) (rate(rdb_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels:
           severity: ticket
@@ -360,8 +387,8 @@ groups:
       - alert: RdbCoordinationFails
         # These requests are often too few to trigger RdbRequestsFail.
         expr: |
-          sum by (op) (rate(rdb_requests_total{op=~"watch|lease|lock",code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
-            / sum by (op) (rate(rdb_requests_total[5m])) > 0.05
+          sum by (cluster, namespace, service, op) (rate(rdb_requests_total{op=~"watch|lease|lock",code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
+            / sum by (cluster, namespace, service, op) (rate(rdb_requests_total[5m])) > 0.05
         for: 10m
         labels:
           severity: page
@@ -374,7 +401,7 @@ groups:
 
       - alert: RdbRenewalsSlow
         expr: |
-          histogram_quantile(0.99, sum by (le) (rate(rdb_request_duration_seconds_bucket{op="lease"}[5m]))) > 1
+          histogram_quantile(0.99, sum by (cluster, namespace, service, le) (rate(rdb_request_duration_seconds_bucket{op="lease"}[5m]))) > 1
         for: 10m
         labels:
           severity: ticket
@@ -387,7 +414,7 @@ groups:
 
       - alert: RdbLeasesLost
         # A keepalive of etcd's API counts as ok even if its lease has ended.
-        expr: sum(rate(rdb_requests_total{code="no_such_lease"}[5m])) > 0
+        expr: sum by (cluster, namespace, service) (rate(rdb_requests_total{code="no_such_lease"}[5m])) > 0
         for: 15m
         labels:
           severity: ticket
@@ -400,7 +427,7 @@ groups:
 
       - alert: RdbWatchesCompacted
         # This counts only watches that fail to open, and none of etcd's API.
-        expr: sum(rate(rdb_requests_total{op="watch",code="compacted"}[5m])) > 0
+        expr: sum by (cluster, namespace, service) (rate(rdb_requests_total{op="watch",code="compacted"}[5m])) > 0
         for: 15m
         labels:
           severity: ticket
@@ -412,7 +439,7 @@ groups:
           runbook: docs/operations/troubleshooting.md#a-watch-is-compacted
 
       - alert: RdbHistoryShort
-        expr: max(rdb_history_short_collections + rdb_history_low_space_collections) > 0
+        expr: max by (cluster, namespace, service) (rdb_history_short_collections + rdb_history_low_space_collections) > 0
         for: 15m
         labels:
           severity: ticket
@@ -432,6 +459,6 @@ groups:
         annotations:
           summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} expires soon"
           description: >-
-            The certificate expires in {{ $value | humanizeDuration }}. After that, new connections
+            The certificate or its CA expires in {{ $value | humanizeDuration }}. After that, new connections
             that depend on it will fail.
           runbook: docs/operations/tls.md#renew-certificates

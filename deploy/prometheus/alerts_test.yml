@@ -399,7 +399,7 @@ tests:
             exp_annotations:
               summary: "The peer certificate of n0 expires soon"
               description: >-
-                The certificate expires in 10d 0h 0m 0s. After that, new connections that depend on
+                The certificate or its CA expires in 10d 0h 0m 0s. After that, new connections that depend on
                 it will fail.
               runbook: docs/operations/tls.md#renew-certificates
 
@@ -694,3 +694,62 @@ tests:
                 status to see which ones, and what to do.
               runbook: docs/operations/zones.md#a-zone-is-at-risk
       - { eval_time: 41m, alertname: RdbZoneAtRisk }
+
+  - name: a healthy cluster does not hide the failures of another
+    interval: 1m
+    input_series:
+      - series: 'rdb_raft_has_leader{group="1", namespace="shop", service="orders", instance="n0"}'
+        values: '0x30'
+      - series: 'rdb_cluster_warnings{code="no_majority", namespace="shop", service="orders", instance="n0"}'
+        values: '1x30'
+      - series: 'rdb_cluster_warnings{code="no_groups", namespace="shop", service="orders", instance="n0"}'
+        values: '1x30'
+      - series: 'rdb_cluster_version{namespace="shop", service="orders", instance="n0"}'
+        values: '8x30'
+      - series: 'rdb_backup_period_seconds{namespace="shop", service="orders", instance="n0"}'
+        values: '300x30'
+      - series: 'rdb_backup_last_success_timestamp_seconds{namespace="shop", service="orders", instance="n0"}'
+        values: '1x30'
+      - series: 'rdb_raft_has_leader{group="1", namespace="shop", service="sessions", instance="n0"}'
+        values: '1x30'
+      - series: 'rdb_cluster_warnings{code="no_majority", namespace="shop", service="sessions", instance="n0"}'
+        values: '0x30'
+      - series: 'rdb_cluster_warnings{code="no_groups", namespace="shop", service="sessions", instance="n0"}'
+        values: '0x30'
+      - series: 'rdb_cluster_version{namespace="shop", service="sessions", instance="n0"}'
+        values: '9x30'
+      - series: 'rdb_backup_period_seconds{namespace="shop", service="sessions", instance="n0"}'
+        values: '300x30'
+      - series: 'rdb_backup_last_success_timestamp_seconds{namespace="shop", service="sessions", instance="n0"}'
+        values: '1+60x30'
+      - series: 'up{job="rdb"}'
+        values: '1x30'
+    promql_expr_test:
+      - expr: count by (alertname, service) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="RdbBackupOverdue", service="orders"}', value: 1 }
+          - { labels: '{alertname="RdbNoGroups", service="orders"}', value: 1 }
+          - { labels: '{alertname="RdbNoLeader", service="orders"}', value: 1 }
+          - { labels: '{alertname="RdbUnavailable", service="orders"}', value: 1 }
+
+  - name: the targets of one cluster vanish, while those of another gain a label
+    interval: 1m
+    input_series:
+      - series: 'up{job="rdb", namespace="prod", service="rdb", instance="rdb-0"}'
+        values: '1x5 stale'
+      - series: 'up{job="rdb", namespace="staging", instance="rdb-0"}'
+        values: '1x5 stale'
+      - series: 'up{job="rdb", namespace="staging", service="rdb", instance="rdb-0"}'
+        values: '_x6 1x30'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RdbTargetsMissing
+        exp_alerts:
+          - exp_labels: { severity: page, namespace: prod, service: rdb }
+            exp_annotations:
+              summary: "Prometheus has no targets for a cluster"
+              description: >-
+                Its pods are gone, or are not discovered, so no other alert can fire. If you have
+                removed the cluster, silence this alert for a day.
+              runbook: docs/operations/monitoring.md#several-clusters

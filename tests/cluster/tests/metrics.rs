@@ -159,7 +159,11 @@ async fn prometheus_scrapes_five_nodes_and_understands_every_query() {
     })
     .await;
     for (panel, expression) in dashboard_queries() {
-        let concrete = expression.replace("$__rate_interval", "10s").replace("$instance", ".+");
+        let mut concrete = expression.replace("$__rate_interval", "10s").replace("$instance", ".+");
+        // Grafana leaves a variable empty if no series has its label.
+        for variable in ["$cluster", "$namespace", "$service"] {
+            concrete = concrete.replace(variable, "");
+        }
         // A new cluster has taken no snapshots or backups, and rejected no requests.
         let may_be_empty =
             ["snapshot", "backup_last", "code!="].iter().any(|word| concrete.contains(word));
@@ -194,6 +198,14 @@ fn promtool_accepts_the_rules_and_their_tests_pass() {
     promtool(&["check", "config", "prometheus.yml"], "");
     promtool(&["check", "rules", "alerts.yml"], "");
     promtool(&["test", "rules", "alerts_test.yml"], "");
+}
+
+/// A link would break every copy of the chart's folder.
+#[test]
+fn the_chart_has_a_current_copy_of_the_rules() {
+    let [rules, copy] = ["prometheus/alerts.yml", "helm/rdb/files/alerts.yml"]
+        .map(|path| fs::read_to_string(deployed(path)).unwrap());
+    assert!(rules == copy, "run `cp deploy/prometheus/alerts.yml deploy/helm/rdb/files`");
 }
 
 #[test]
