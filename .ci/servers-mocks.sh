@@ -34,10 +34,20 @@ apt-get() {
     done
 }
 
-# Verifies a stopped unit, and runs its ExecStart with its user and environment, but no sandbox.
+# Stops a unit, or verifies a stopped one and runs its ExecStart with its user and environment, but
+# no sandbox.
 systemctl() {
     local name=${*: -1} unit warnings user group mask directory
-    [[ $* == "enable --now $name" || $* == "restart $name" ]] || return
+    if [ "$1" = stop ]; then
+        local pid
+        pid=$(cat "/run/$name.pid") && kill "$pid" || return
+        while [ -e "/proc/$pid" ]; do sleep 0.1; done
+        return 0
+    fi
+    [[ $* =~ ^(enable --now|start|restart)\ "$name"$ ]] || return
+    if [ "$1" = restart ] && [ -e "/proc/$(cat "/run/$name.pid" 2>/dev/null || echo none)" ]; then
+        systemctl stop "$name" || return
+    fi
     unit=/lib/systemd/system/$name.service
     # An unknown setting is only a warning.
     if ! warnings=$(systemd-analyze verify --man=no "$unit" 2>&1) ||
@@ -49,6 +59,7 @@ systemctl() {
     group=$(unit_setting "$unit" Group)
     mask=$(unit_setting "$unit" UMask)
     directory=$(unit_setting "$unit" RuntimeDirectory)
+    [ -z "$directory" ] || rm -rf "/run/$directory"
     [ -z "$directory" ] || install -d -o "${user:-root}" -g "${group:-root}" "/run/$directory"
     unit_setting "$unit" ExecStart | sed "s/^/umask ${mask:-022}; exec /" >"/run/$name.sh"
     eval "exec setpriv --reuid ${user:-root} --regid ${group:-root} --init-groups \

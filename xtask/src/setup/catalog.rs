@@ -52,7 +52,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("haproxy", Unpacked, &["haproxy"], &[Cluster, Faults, Console])
         .checked_by(&["haproxy -v"]),
     Tool::new("procps", Unpacked, &["pgrep", "sysctl"], &[Helm]),
-    Tool::new("prometheus", Unpacked, &["prometheus", "promtool"], &[Cluster, Containers]),
+    Tool::new("prometheus", Unpacked, &["prometheus", "promtool"], &[Cluster, Containers, Helm]),
     // Earlier versions, as in Debian 12 and 13, lose watch events and cannot serve as a reference.
     Tool::new("etcd", NewerDebian(ETCD), &["etcd", "etcdctl", "etcdutl"], &[Cluster, Containers])
         .checked_by(&["etcd --version", "etcdctl version", "etcdutl version"])
@@ -93,6 +93,7 @@ pub(super) const FOR_ROOT: &[Tool] = &[
     Tool::new("strace", Apt, &["strace"], &[Faults]),
     // `.ci/check-servers` needs these as packages, and ignores programs elsewhere in `PATH`.
     Tool::new("age", Apt, &[], &[Package]).checked_by(&["ls /usr/bin/age-keygen"]),
+    Tool::new("dnsmasq-base", Apt, &[], &[Package]).checked_by(&["ls /usr/sbin/dnsmasq"]),
     Tool::new("haproxy", Unpacked, &["haproxy"], &[Package])
         .checked_by(&["ls /usr/sbin/haproxy || ls target/tools/haproxy/debs/haproxy_*"]),
     Tool::new("systemd", Unpacked, &[], &[Package])
