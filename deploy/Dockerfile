@@ -1,6 +1,6 @@
 # The node image: only the binaries, the libraries that they need, and root certificates.
 #
-# Build from the repository's root: docker build -f deploy/Dockerfile .
+# Build from the repository's root: docker build -f deploy/Dockerfile -t rdb:VERSION .
 # Without an image registry, deploy/offline/make-base-images.sh builds the base images.
 #
 # Each stage copies only the files that it needs, to keep rebuilds small: dependencies are rebuilt

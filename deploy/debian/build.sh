@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # build.sh BINARIES OUT: packs rdb and rdbctl from the directory BINARIES into a Debian package and
-# a tarball, and writes them and their checksums to the directory OUT. It runs both programs,
-# so they must be built for this machine. It needs no root.
+# a tarball, and writes them, the Helm chart and their checksums to the directory OUT. It runs both
+# programs, so they must be built for this machine. It needs no root.
 set -euo pipefail
 umask 022
 
@@ -76,4 +76,10 @@ dpkg-deb --root-owner-group --build "$tree" "$out/$package"
 release=rdb-${version//\~/-}-linux-$(uname -m)
 tar -czf "$out/$release.tar.gz" --sort=name --owner=root:0 --group=root:0 --mtime="@$built" \
     --transform "s|^usr|$release|;s|^etc|$release/etc|" -C "$tree" usr etc
-(cd "$out" && sha256sum "$package" "$release.tar.gz" | tee SHA256SUMS)
+
+# This is what `helm package` makes, without the need for Helm.
+chart=rdb-$(sed -n 's/^version: //p' "$here/../helm/rdb/Chart.yaml").tgz
+(cd "$here/../helm" && find rdb -type f | LC_ALL=C sort |
+    tar -cz --owner=root:0 --group=root:0 --mode=644 --mtime="@$built" --files-from -) >"$out/$chart"
+
+(cd "$out" && sha256sum "$package" "$release.tar.gz" "$chart" | tee SHA256SUMS)

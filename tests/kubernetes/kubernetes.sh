@@ -14,7 +14,7 @@
 #   K8S_TOOLS   folder with Kubernetes, CoreDNS and Helm in bin/ (default target/tools/helm)
 #
 # The cluster has DNS, Services, the image localhost/busybox:test, and a default storage class with
-# 64 volumes. Each is a directory that contains lost+found, has no size limit, and is used once.
+# 128 volumes. Each is a directory that contains lost+found, has no size limit, and is used once.
 # The node is in zone a, and pods get that label, as they do by default from Kubernetes 1.35 on.
 #
 # Everything runs in its own network, mount, pid, ipc, uts and cgroup namespaces, below the caller's
@@ -269,7 +269,7 @@ metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-clas
 provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 END
-    for n in {1..64}; do
+    for n in {1..128}; do
         mkdir -p "volumes/volume-$n"
         mkdir -m 700 "volumes/volume-$n/lost+found"
         cat <<END

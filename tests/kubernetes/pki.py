@@ -9,17 +9,26 @@ from commands import run
 class Ca:
     """A new CA. Its files are deleted with the state of Kubernetes."""
 
-    def __init__(self):
+    def __init__(self, parent=None):
         self.folder = Path(tempfile.mkdtemp())
-        self._generate("ca", "/CN=test-ca", "-addext", "keyUsage=keyCertSign")
+        issuer = parent.signing_flags() if parent else []
+        subject = "/CN=test-team" if parent else "/CN=test-ca"
+        self._generate("ca", subject, "-addext", "keyUsage=keyCertSign", *issuer)
         self.certificate = (self.folder / "ca.crt").read_text()
+
+    def signing_flags(self):
+        return ["-CA", self.folder / "ca.crt", "-CAkey", self.folder / "ca.key"]
+
+    def secret(self):
+        """Returns the entries of a Secret for tls.caSecret."""
+        return {"tls.crt": self.certificate, "tls.key": (self.folder / "ca.key").read_text()}
 
     def issue(self, subject, alternative_names):
         """Returns the entries of a Secret in cert-manager's layout."""
         self._generate(
             "tls",
             subject,
-            *("-CA", self.folder / "ca.crt", "-CAkey", self.folder / "ca.key"),
+            *self.signing_flags(),
             *("-addext", "basicConstraints=CA:FALSE"),
             *("-addext", "extendedKeyUsage=serverAuth,clientAuth"),
             *("-addext", f"subjectAltName={','.join(alternative_names)}"),

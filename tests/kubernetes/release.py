@@ -12,7 +12,7 @@ from client import Client
 from commands import TIMEOUT_SECONDS, CommandError, eventually, run
 
 CHART = "deploy/helm/rdb"
-IMAGE = ["--set", "image.repository=localhost/rdb", "--set", "image.tag=first"]
+IMAGE = ['--set-json=image.repository="localhost/rdb"', '--set-json=image.tag="first"']
 TIMEOUT = f"--timeout={TIMEOUT_SECONDS}s"
 HTTPS_PORT = 8080
 
@@ -70,22 +70,28 @@ class Release:
 
     def put_secret(self, name, entries):
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
-        self.kubectl("apply", "--filename=-", stdin=json.dumps(secret | {"stringData": entries}))
+        self.apply(secret | {"stringData": entries})
 
-    def install(self, values=None):
+    def apply(self, manifest):
+        self.kubectl("apply", "--filename=-", stdin=json.dumps(manifest))
+
+    def install(self, values=None, chart=CHART):
         """Without values, this runs exactly the manual's command."""
-        self.helm("install", "rdb", CHART, *IMAGE, *value_flags(values or {}))
+        self.helm("install", "rdb", chart, *IMAGE, *value_flags(values or {}))
         self.ca = self.ca or self.get("configmap/rdb-ca")["data"]["ca.crt"]
         self.wait_ready()
         self.log("installed")
 
-    def upgrade(self, values):
+    def start_upgrade(self, values):
         self.helm("upgrade", "rdb", CHART, "--reuse-values", *value_flags(values), TIMEOUT)
+
+    def upgrade(self, values):
+        self.start_upgrade(values)
         self.wait_ready()
         self.log(f"upgraded with {values}")
 
     def helm_test(self):
-        output = self.helm("test", "rdb", TIMEOUT)
+        output = self.helm("test", "rdb", "--logs", TIMEOUT)
         assert "Succeeded" in output, f"no test has run: {output}"
         self.log("`helm test` passed")
 
@@ -98,6 +104,9 @@ class Release:
         """Returns the pods of the nodes, by name."""
         pods = self.get("pods", "--selector=app.kubernetes.io/component=node")["items"]
         return {pod["metadata"]["name"]: pod for pod in pods}
+
+    def pod_ids(self):
+        return {pod["metadata"]["uid"] for pod in self.pods().values()}
 
     def client(self, pod=None, port=HTTPS_PORT):
         """Returns a client of the Service, or of one pod."""

@@ -9,7 +9,7 @@ from dataclasses import replace
 from client import ResponseError
 from commands import eventually
 from pki import Ca
-from release import Release
+from release import CHART, IMAGE, Release
 from writes import CheckedWrites
 
 
@@ -74,6 +74,7 @@ class Options(unittest.TestCase):
     def test_zones_stores_and_settings_reach_the_nodes(self):
         values = {
             "zones.enabled": True,
+            "zones.count": 1,
             "clusterSettings.leader_zone": "a",
             "etcd.stores": [{"name": "events", "port": 2381, "dedicated": True}],
             "settings.log.format": "json",
@@ -86,8 +87,22 @@ class Options(unittest.TestCase):
                 put = json.dumps({"key": "a2V5", "value": "dmFsdWU="})
                 eventually(lambda: etcd.request("POST", "/v3/kv/put", put))
                 self.assertEqual(client.request("GET", "/v1/kv/events/key"), "value")
+            release.helm_test()
             health = client.get("/v1/health")
             self.assertEqual([node["zone"] for node in health["nodes"]], ["a"] * 3)
             self.assertEqual(sum(bool(group.get("dedicated")) for group in health["groups"]), 1)
             self.assertEqual(client.get("/v1/cluster/settings")["leader_zone"], "a")
             self.assertIn("level", json.loads(release.kubectl("logs", "rdb-0", "--tail=1")))
+
+    def test_scheduler_puts_no_majority_into_the_only_zone(self):
+        with Release("zones") as release:
+            zones = "--set=zones.enabled=true,zones.count=3"
+            release.helm("install", "rdb", CHART, *IMAGE, zones, "--no-hooks")
+
+            def check():
+                pods = release.pods().values()
+                waiting = [pod for pod in pods if "topology spread" in json.dumps(pod["status"])]
+                self.assertEqual(len(waiting), 2)
+
+            eventually(check)
+            self.assertIn("--zones=3", release.helm("get", "hooks", "rdb"))

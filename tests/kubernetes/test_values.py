@@ -3,7 +3,7 @@
 import re
 import unittest
 
-from commands import CommandError, eventually, run
+from commands import ROOT, CommandError, eventually, run
 from release import CHART, IMAGE, Release, value_flags
 
 SHARED_CERT = {"tls.existingSecret": "nodes", "tls.sharedCert": True}
@@ -26,14 +26,27 @@ REJECTED = [
     ({"auth.enabled": True, "podMonitor.enabled": True}, "set podMonitor.tokenSecret"),
     ({"clusterSettings.leader_zone": "a"}, "zones.enabled"),
     ({"settings.peer.seeds": "a=a:1"}, "peer.seeds"),
+    ({"replicaCount": 2}, "replicaCount"),
+    ({"image.tag": 1234e56}, "image.tag"),
+    ({"image.repository": "rdb:1"}, "image.tag"),
+    ({"persistence.size": "10GB"}, "size"),
+    ({"zones.count": 3}, "zones.enabled"),
+    ({"zones.enabled": True, "zones.count": 4}, "zones.count"),
+    ({"readinessProbe.enabled": True}, "enabled"),
+    ({"extraEnv": [{"name": "PORT", "value": 80}]}, "value"),
+    ({"recovery.pausedPods": ["rdb-3"]}, "recovery.pausedPods"),
+    ({"prometheusRule": {"enabled": True, "disabled": ["NoLeader"]}}, "no alert NoLeader"),
+    (SHARED_CERT | {"tls.lifetime": "90d"}, "tls.lifetime"),
 ]
 
 # Each of these is rendered alone, and with all of FEATURES.
 CERTIFICATE_SOURCES = [
     {},
-    {"tls.caSecret": "my-ca", "tls.extraHosts": ["my-host.test"]},
+    {"tls.caSecret": "my-ca", "tls.extraHosts": ["my-host.test"], "tls.lifetime": "90d"},
     {"tls.existingSecret": "my-nodes", "tls.sharedCert": True, "tls.adminSecret": "my-admin"},
 ]
+
+RESTRICTED = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 
 # Every name that starts with `my-` must appear in the output.
 FEATURES = {
@@ -46,11 +59,12 @@ FEATURES = {
         {"name": "my-store", "port": 2379, "plaintext": True},
         {"name": "my-events", "port": 2381, "dedicated": True},
     ],
-    "zones": {"enabled": True, "byNode": {"my-worker": "my-zone"}},
+    "zones": {"enabled": True, "count": 3, "byNode": {"my-worker": "my-zone"}},
     "backup": {"to": "s3://my-backups/prod", "every": "30m"},
     "restore": {
         "from": "s3://my-archive/prod",
         "at": "2027-01-05T10:00:00Z",
+        "ignoreClusters": ["my-successor"],
         "identitySecret": "my-identity",
         "keepTokens": True,
     },
@@ -76,11 +90,33 @@ FEATURES = {
     "extraEnv": [{"name": "NOTE", "value": "my-variable"}],
     "extraVolumes": [{"name": "extra", "configMap": {"name": "my-files"}}],
     "extraVolumeMounts": [{"name": "extra", "mountPath": "/my-mount"}],
+    "extraContainers": [{"name": "my-sidecar", "image": "a", "securityContext": RESTRICTED}],
+    "extraInitContainers": [{"name": "my-setup", "image": "a", "securityContext": RESTRICTED}],
+    "commonLabels": {"owner": "my-owner", "app.kubernetes.io/name": "ignored"},
+    "commonAnnotations": {"contact": "my-contact"},
+    "hooks": {"annotations": {"note": "my-job"}, "podAnnotations": {"note": "my-hook"}},
+    "serviceAccount": {"create": True, "annotations": {"role": "my-role"}},
+    "livenessProbe": {"exec": {"command": ["my-probe"]}},
+    "startupProbe": {"failureThreshold": 60},
+    "updateStrategy": {"type": "OnDelete"},
+    "useGlobal": True,
+    "global": {"imageRegistry": "my-mirror.test", "imagePullSecrets": ["my-login"]},
+    "networkPolicy": {
+        "enabled": True,
+        "clients": [{"namespaceSelector": {"matchLabels": {"team": "my-clients"}}}],
+        "restrictEgress": True,
+        "extraEgress": [{"ports": [{"port": "my-port"}]}],
+    },
 }
 
 
 def render(values, *flags):
     return run("helm", "template", "rdb", CHART, *IMAGE, *value_flags(values), *flags)
+
+
+def render_file(text):
+    required = "--set=image.repository=rdb,tls.caSecret=ca"
+    return run("helm", "template", "rdb", CHART, required, "--values=-", stdin=text)
 
 
 def custom_names(text):
@@ -103,15 +139,23 @@ class Values(unittest.TestCase):
                 self.assertIn(expected, caught.exception.output)
 
     def test_kubernetes_accepts_each_combination_without_a_warning(self):
-        create = ["create", "--dry-run=server", "--warnings-as-errors", "--filename=-"]
+        apply = [
+            "apply",
+            "--server-side",
+            "--dry-run=server",
+            "--warnings-as-errors",
+            "--filename=-",
+        ]
         with Release("values") as release:
             eventually(lambda: release.get("serviceaccount/default"))
+            # A dry run creates no account, and a pod needs its own.
+            release.kubectl("create", "serviceaccount", "my-account")
             for source in CERTIFICATE_SOURCES:
                 for values in (source, source | FEATURES):
                     with self.subTest(values):
                         manifests = render(values, "--namespace", release.namespace)
                         self.assertEqual(custom_names(manifests), custom_names(str(values)))
-                        release.kubectl(*create, stdin=manifests)
+                        release.kubectl(*apply, stdin=manifests)
 
     def test_pod_monitor_has_the_ca_and_the_token(self):
         # Kubernetes does not know this kind without the Prometheus Operator.
@@ -119,3 +163,28 @@ class Values(unittest.TestCase):
         values = {"auth.enabled": True, "tls.caSecret": "my-ca", "podMonitor": monitor}
         manifest = render(values, "--show-only=templates/podmonitor.yaml")
         self.assertEqual(custom_names(manifest), {"my-ca", "my-token"})
+
+    def test_empty_sections_have_their_defaults(self):
+        values = (ROOT / CHART / "values.yaml").read_text()
+        sections = set(re.findall(r"^(\w+):(?: \{\}| \[\])?$", values, re.MULTILINE))
+        # Null is how Helm's users remove the first two, and the others have required values.
+        sections -= {"resources", "podSecurityContext", "image", "tls"}
+        self.assertEqual(render_file("".join(f"{name}:\n" for name in sections)), render_file(""))
+
+    def test_tag_of_digits_stays_as_it_is(self):
+        self.assertIn('"rdb:20270105"', render_file("image: {tag: 20270105}"))
+
+    def test_global_values_apply_only_on_request(self):
+        values = {"global": {"imageRegistry": "my-mirror.test", "storageClass": "my-disks"}}
+        self.assertEqual(custom_names(render(values)), set())
+        manifests = render(values | {"useGlobal": True})
+        self.assertIn('"my-mirror.test/rdb:first"', manifests)
+        self.assertIn('storageClassName: "my-disks"', manifests)
+
+    def test_rules_match_only_their_own_cluster(self):
+        only = "--show-only=templates/prometheusrule.yaml"
+        manifest = render({"prometheusRule.enabled": True}, only, "--namespace=prod")
+        rules = manifest.split("\nspec:\n")[1]
+        self.assertIn("SUCCESS", run("promtool", "check", "rules", "/dev/stdin", stdin=rules))
+        self.assertIn('absent(up{namespace="prod",service="rdb",job="rdb"})', rules)
+        self.assertIn('rdb_raft_has_leader{namespace="prod",service="rdb"}', rules)

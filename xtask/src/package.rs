@@ -1,4 +1,4 @@
-//! The `package` command: builds the Debian package and the tarball with `deploy/debian/build.sh`.
+//! The `package` command: packs the programs and the Helm chart with `deploy/debian/build.sh`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

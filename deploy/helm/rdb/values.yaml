@@ -3,18 +3,31 @@
 image:
   # Required. deploy/Dockerfile builds the image.
   repository: ""
-  # The default is the chart's appVersion.
+  # The default is the chart's appVersion. Quote it, or YAML reads 1.0 and 0123 as numbers.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The number of nodes, from 3 to 32. Change it with `helm upgrade`, not with `kubectl scale`.
+# Applies a parent chart's global.imageRegistry, imagePullSecrets, and storageClass or
+# defaultStorageClass. The storage class of an existing release cannot change.
+useGlobal: false
+# Selects pods by the label rdb-cluster even if the chart sees no second rdb subchart. An error tells
+# you if you need this.
+selectByCluster: false
+
+# The number of nodes: 3 to 32, or 1 for development. Change it with `helm upgrade`, not with
+# `kubectl scale`.
 replicaCount: 3
 
-# Kubernetes does not let an upgrade change these.
+upgrade:
+  # Fails an upgrade or a rollback that would stop a second pod while one is down. Turn it off for
+  # the upgrade that repairs that pod.
+  requireAllPods: true
+
+# An upgrade alone cannot change these. The manual shows how to grow the volumes.
 persistence:
   size: 10Gi
-  # Empty means the default storage class.
+  # Empty means the default storage class, and "-" means none.
   storageClass: ""
 
 # A node derives its memory budgets from the memory limit.
@@ -29,6 +42,9 @@ tls:
   caSecret: ""
   # Further DNS names and IP addresses for the certificates that the pods issue.
   extraHosts: []
+  # How long those certificates are valid, such as 90d. A sidecar then renews them daily. Empty means
+  # as long as the CA.
+  lifetime: ""
   # A Secret with one certificate for all pods, in tls.crt, tls.key and ca.crt.
   existingSecret: ""
   # Required with existingSecret, to accept that any pod can then act as any other node.
@@ -49,6 +65,8 @@ etcd:
 zones:
   # Requires an even spread of the pods over the zones, and tells each node its zone.
   enabled: false
+  # How many zones the pods must be in. Set it, or the scheduler accepts fewer.
+  count: 0
   # The pod's field that has its zone. Kubernetes sets this label by default from 1.35 on.
   fieldPath: metadata.labels['topology.kubernetes.io/zone']
   # Instead of fieldPath: the zone of every Kubernetes node that may run a pod, as {worker-1: a}.
@@ -76,10 +94,20 @@ restore:
   at: ""
   # The id of the cluster that took the backup, if the destination has several.
   cluster: ""
+  # The ids of restored clusters whose newer backups you give up. Any other stops the restore.
+  ignoreClusters: []
   # A Secret with the private age key in key.txt. You can delete it after the restore.
   identitySecret: ""
   # Keeps the backup's tokens valid, including those that were revoked after it was taken.
   keepTokens: false
+
+# For the recovery from a lost majority.
+recovery:
+  # These pods, such as [rdb-1], wait in the container `recovery` instead of starting their nodes.
+  # Hooks do not contact the cluster meanwhile.
+  pausedPods: []
+  # The source of their volume for temporary copies of the data. The default is {emptyDir: {}}.
+  scratchVolume: {}
 
 # How backups and restores reach the bucket.
 s3:
@@ -99,6 +127,37 @@ podMonitor:
   # Required with auth: a Secret whose key `token` is a token with the permission `monitor`.
   tokenSecret: ""
 
+# The alerts in files/alerts.yml for this cluster. They need the labels that the PodMonitor sets.
+prometheusRule:
+  enabled: false
+  labels: {}
+  # Added to every alert.
+  alertLabels: {}
+  # The names of alerts to leave out.
+  disabled: []
+
+networkPolicy:
+  # Opens the peer port only to the nodes, and the other ports only to the hooks and `clients`.
+  enabled: false
+  # Entries of a rule's `from`. Include Prometheus. Empty means all pods of this namespace.
+  clients: []
+  extraIngress: []
+  # Lets the pods reach only DNS, the nodes and extraEgress.
+  restrictEgress: false
+  extraEgress: []
+
+# The account of the nodes, the hooks and the test. It needs no permissions.
+serviceAccount:
+  create: false
+  # With `create`, the default is the name of the StatefulSet.
+  name: ""
+  annotations: {}
+# An alias of serviceAccount.name.
+serviceAccountName: ""
+
+podDisruptionBudget:
+  enabled: true
+
 # Any other setting of docs/reference/configuration.md, as {log: {format: json}}.
 settings: {}
 
@@ -109,6 +168,20 @@ clusterSettings: {}
 service:
   type: ClusterIP
   annotations: {}
+  loadBalancerSourceRanges: []
+
+# The Jobs that run before and after an upgrade, and the test.
+hooks:
+  # The sidecar of tls.lifetime gets these too.
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+    limits: {cpu: 500m, memory: 128Mi}
+  annotations: {}
+  podAnnotations: {}
+
+# For all objects and pods, except the volume claims.
+commonLabels: {}
+commonAnnotations: {}
 
 # The name of the StatefulSet and the Service. The default derives from the release's name.
 fullnameOverride: ""
@@ -131,11 +204,17 @@ podLabels: {}
 
 # These apply only to the nodes.
 podAnnotations: {}
-serviceAccountName: ""
+# These are merged into the defaults, as in {failureThreshold: 10}.
+readinessProbe: {}
+livenessProbe: {}
+startupProbe: {}
+updateStrategy: {}
 # A podAntiAffinity replaces the default, which prefers one pod per machine.
 affinity: {}
-# Replaces the default, which spreads the pods over the zones.
+# Replaces the default, which spreads the pods over the zones. With zones.count, it adds to that.
 topologySpreadConstraints: []
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+extraContainers: []
+extraInitContainers: []

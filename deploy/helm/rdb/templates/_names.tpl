@@ -14,13 +14,8 @@
 {{ include "rdb.name" . }}-peer.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "rdb.labels" -}}
-app.kubernetes.io/name: rdb
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
-{{- end }}
-
-{{/* Selects the nodes, but not the pods of hooks and tests. */}}
-{{- define "rdb.nodeLabels" -}}
-{{ include "rdb.labels" . }}
-app.kubernetes.io/component: node
+{{/* The ServiceAccount of all pods. Empty means the namespace's default. */}}
+{{- define "rdb.serviceAccount" -}}
+{{- $own := ternary "" (include "rdb.name" .) (not .Values.serviceAccount.create) }}
+{{- .Values.serviceAccount.name | default .Values.serviceAccountName | default $own }}
 {{- end }}

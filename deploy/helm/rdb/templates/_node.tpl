@@ -1,9 +1,13 @@
+{{- define "rdb.initialMembers" -}}
+{{- $name := include "rdb.name" . -}}
+{{ $name }}-0{{ if gt (int .Values.replicaCount) 1 }},{{ $name }}-1,{{ $name }}-2{{ end }}
+{{- end }}
+
 {{/*
-The configuration that `rdb node` and `rdb restore` share. Nothing here may depend on replicaCount,
-or scaling would restart every pod.
+The configuration of a node. From three pods up, nothing here may depend on replicaCount, or scaling
+would restart every pod.
 */}}
 {{- define "rdb.nodeEnv" -}}
-{{- $name := include "rdb.name" . }}
 {{- $address := .Values.listenAddress -}}
 - {name: RDB_NODE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: RDB_NODE_DATA_DIR, value: /var/lib/rdb}
@@ -21,8 +25,10 @@ or scaling would restart every pod.
 - {name: RDB_PEER_KEY, value: /etc/rdb/tls/node.key}
 - {name: RDB_PEER_SHARED_CERT, value: "{{ .Values.tls.sharedCert }}"}
 - {name: RDB_PEER_LEARN_ADDRESSES, value: "true"}
-- {name: RDB_PEER_SEEDS_FILE, value: /etc/rdb/cluster/seeds}
-- {name: RDB_CLUSTER_INITIAL_MEMBERS, value: "{{ $name }}-0,{{ $name }}-1,{{ $name }}-2"}
+# A copy of this pod in another namespace finds no seeds, and so never contacts the original.
+- {name: KUBERNETES_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+- {name: RDB_PEER_SEEDS_FILE, value: "/etc/rdb/namespace/$(KUBERNETES_NAMESPACE)/seeds"}
+- {name: RDB_CLUSTER_INITIAL_MEMBERS, value: "{{ include "rdb.initialMembers" . }}"}
 {{- $listeners := list }}
 {{- range .Values.etcd.stores }}
 {{- $scheme := ternary "" "http://" (not .plaintext) }}
@@ -31,12 +37,6 @@ or scaling would restart every pod.
 {{- with join "," $listeners }}
 - {name: RDB_ETCD_LISTEN, value: {{ quote . }}}
 - {name: RDB_ETCD_PLAINTEXT, value: "{{ contains "http://" . }}"}
-{{- end }}
-{{- if .Values.zones.byNode }}
-- {name: KUBERNETES_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-- {name: RDB_CONFIG, value: "/etc/rdb/cluster/zones.byNode.$(KUBERNETES_NODE)"}
-{{- else if .Values.zones.enabled }}
-- {name: RDB_NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ quote .Values.zones.fieldPath }}}}}
 {{- end }}
 {{- if .Values.backup.to }}
 - {name: RDB_BACKUP_TO, value: {{ quote .Values.backup.to }}}
@@ -54,9 +54,6 @@ or scaling would restart every pod.
 {{- end }}
 - {name: RDBCTL_ENDPOINTS, value: "localhost:8080"}
 {{ include "rdb.rdbctlTlsEnv" . }}
-{{- with .Values.extraEnv }}
-{{ toYaml . }}
-{{- end }}
 {{- end }}
 
 {{/* `settings` become flags, which override the variables, and fail if they are misspelled. */}}
@@ -67,19 +64,31 @@ or scaling would restart every pod.
 {{- $value = join "," $value }}
 {{- else if not (kindIs "string" $value) }}
 {{- $value = toJson $value }}
+{{- else if regexMatch "^[0-9]+[KMGT]i$" $value }}
+{{- /* Kubernetes writes 1GiB as 1Gi. */}}
+{{- $value = print $value "B" }}
 {{- end }}
 - {{ printf "--%s-%s=%s" $section (replace "_" "-" $key) $value | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* The fields of both containers. `volumeMounts` comes last, so that it can be extended. */}}
+{{/* The fields of a container that uses the data. `volumeMounts` comes last, to be extended. */}}
 {{- define "rdb.nodeContainer" -}}
 command: [rdb]
 {{ include "rdb.container" . }}
 resources: {{ toJson .Values.resources }}
 env:
   {{- include "rdb.nodeEnv" . | nindent 2 }}
+  {{- if .Values.zones.byNode }}
+  - {name: KUBERNETES_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+  - {name: RDB_CONFIG, value: "/etc/rdb/cluster/zones.byNode.$(KUBERNETES_NODE)"}
+  {{- else if .Values.zones.enabled }}
+  - {name: RDB_NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ quote .Values.zones.fieldPath }}}}}
+  {{- end }}
+  {{- with .Values.extraEnv }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
 {{- with .Values.s3.credentialsSecret }}
 envFrom:
   {{- /* A node must start without its backup credentials. It reports that they are missing. */}}
@@ -89,10 +98,34 @@ volumeMounts:
   - {name: data, mountPath: /var/lib/rdb}
   - {name: tls, mountPath: /etc/rdb/tls, readOnly: true}
   - {name: cluster, mountPath: /etc/rdb/cluster, readOnly: true}
+  - {name: cluster, mountPath: /etc/rdb/namespace/{{ .Release.Namespace }}, readOnly: true}
   {{- if .Values.s3.caSecret }}
   - {name: s3-ca, mountPath: /etc/rdb/s3, readOnly: true}
   {{- end }}
   {{- with .Values.extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- end }}
+
+{{/* The init container in which a paused pod waits for `kubectl exec`. */}}
+{{- define "rdb.recoveryContainer" -}}
+{{- $container := include "rdb.nodeContainer" . | fromYaml }}
+{{- $env := $container.env }}
+{{- /* A command of `kubectl exec` gets the container's variables, but not the node's flags. */}}
+{{- range include "rdb.nodeFlags" . | fromYamlArray }}
+{{- $flag := splitn "=" 2 (trimPrefix "--" .) }}
+{{- $name := print "RDB_" ($flag._0 | replace "-" "_" | upper) }}
+{{- range $env }}
+{{- if eq .name $name }}
+{{- $env = without $env . }}
+{{- end }}
+{{- end }}
+{{- $env = append $env (dict "name" $name "value" $flag._1) }}
+{{- end }}
+{{- $own := dict
+  "name" "recovery"
+  "args" (prepend .Values.recovery.pausedPods "pause")
+  "env" (append $env (dict "name" "TMPDIR" "value" "/scratch"))
+  "volumeMounts" (append $container.volumeMounts (dict "name" "recovery-scratch" "mountPath" "/scratch")) }}
+{{- list (merge $own $container) | toYaml }}
 {{- end }}

@@ -32,18 +32,28 @@ a node's pod also node.crt and node.key. The next two templates take {root, isNo
 {{- end }}
 {{- end }}
 
-{{/* The init container that fills that volume. No other container mounts the CA's key. */}}
+{{/*
+The init container that fills that volume, or with {renews} the sidecar that keeps it current. No
+other container mounts the CA's key.
+*/}}
 {{- define "rdb.certsContainer" -}}
 {{- $isNode := .isNode }}
+{{- $renews := .renews }}
 {{- with .root }}
 {{- if not .Values.tls.existingSecret -}}
-- name: certs
+- name: {{ if $renews }}renew-certs{{ else }}certs{{ end }}
   command: [rdb, certs]
   args:
     - --ca-cert=/etc/rdb/ca/tls.crt
     - --ca-key=/etc/rdb/ca/tls.key
     - --out=/etc/rdb/tls
     - --admin=$(POD)
+    {{- with .Values.tls.lifetime }}
+    - --lifetime={{ . }}
+    {{- end }}
+    {{- if $renews }}
+    - --renew
+    {{- end }}
     {{- if $isNode }}
     - --node=$(POD)
     - --host=$(POD).{{ include "rdb.peerDomain" . }}
@@ -54,6 +64,8 @@ a node's pod also node.crt and node.key. The next two templates take {root, isNo
     {{- range .Values.tls.extraHosts }}
     - "--host={{ . }}"
     {{- end }}
+    {{- end }}
+  {{- if and $isNode (not $renews) }}
   {{- /* Smaller values would save nothing, and could lower the pod's QoS class. */}}
   resources: {{ toJson .Values.resources }}
   {{- else }}
@@ -62,6 +74,7 @@ a node's pod also node.crt and node.key. The next two templates take {root, isNo
   {{- include "rdb.container" . | nindent 2 }}
   env:
     - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+    - {name: RDB_CERTS_CA_CHAIN, value: /etc/rdb/ca/ca.crt}
   volumeMounts:
     - {name: ca, mountPath: /etc/rdb/ca, readOnly: true}
     - {name: tls, mountPath: /etc/rdb/tls}
@@ -77,6 +90,23 @@ a node's pod also node.crt and node.key. The next two templates take {root, isNo
 {{/* The entry of that Secret with the certificate. */}}
 {{- define "rdb.caEntry" -}}
 {{ if .Values.tls.existingSecret }}ca.crt{{ else }}tls.crt{{ end }}
+{{- end }}
+
+{{/*
+The CAs for the clients' ConfigMap, from the data of that Secret. Takes {root, secret}. It is empty
+if the chart cannot see the Secret, as in `helm template`, or if the ConfigMap is someone else's.
+*/}}
+{{- define "rdb.clientCAs" -}}
+{{- $current := lookup "v1" "ConfigMap" .root.Release.Namespace (print (include "rdb.name" .root) "-ca") }}
+{{- $isOurs := eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $current) "rdb" }}
+{{- if or $isOurs (not $current) }}
+{{- /* For an intermediate CA, cert-manager puts the root into ca.crt. */}}
+{{- $pem := print (get .secret (include "rdb.caEntry" .root) | b64dec) (get .secret "ca.crt" | b64dec) }}
+{{- $pem = $pem | default (dig "data" "ca.crt" "" $current) }}
+{{- range regexFindAll "-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----" $pem -1 | uniq }}
+{{- println . }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "rdb.rdbctlTlsEnv" -}}

@@ -2,10 +2,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "rdb.name" . }}-cluster
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
+  {{- include "rdb.metadata" (dict "root" . "suffix" "-cluster") | nindent 2 }}
 data:
   replicaCount: {{ quote .Values.replicaCount }}
   # A bootstrap needs every seed to be empty, so one surviving volume prevents a second cluster.

@@ -1,12 +1,13 @@
+{{- if .Values.podDisruptionBudget.enabled -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "rdb.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
+  {{- include "rdb.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
+  # A pod that cannot start must not block the drain of its machine.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      {{- include "rdb.nodeLabels" . | nindent 6 }}
+      {{- include "rdb.nodeSelector" . | nindent 6 }}
+{{- end }}

@@ -1,26 +1,7 @@
+{{- if not .Values.recovery.pausedPods }}
 {{- $pod := dict "root" . "isNode" false -}}
 # Applies the values that the cluster itself stores. Each container is one step, safe to repeat.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ include "rdb.name" . }}-finish
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: post-install,post-upgrade,post-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  backoffLimit: 10
-  # A Job continues after Helm's timeout, and `helm uninstall` does not delete it.
-  activeDeadlineSeconds: 86400
-  ttlSecondsAfterFinished: 86400
-  template:
-    metadata:
-      labels:
-        {{- include "rdb.hookLabels" . | nindent 8 }}
-    spec:
-      {{- include "rdb.pod" . | nindent 6 }}
+{{ include "rdb.hookJob" (dict "root" . "suffix" "-finish" "events" "post-install,post-upgrade,post-rollback" "retries" 10 "printedWhen" "hook-failed") }}
       restartPolicy: OnFailure
       volumes:
         {{- include "rdb.tlsVolumes" $pod | nindent 8 }}
@@ -60,3 +41,4 @@ spec:
         - name: list
           args: [node, list]
           {{- include "rdb.rdbctl" . | nindent 10 }}
+{{- end }}

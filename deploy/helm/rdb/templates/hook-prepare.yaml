@@ -1,26 +1,12 @@
+{{- if not .Values.recovery.pausedPods }}
+{{- /* The Service lacks the pods that are not ready, which under release 0.4.0 includes full ones. */}}
+{{- $endpoints := list (print (include "rdb.host" .) ":8080") }}
+{{- range include "rdb.initialMembers" . | splitList "," }}
+{{- $endpoints = append $endpoints (printf "%s.%s:8080" . (include "rdb.peerDomain" $)) }}
+{{- end }}
 {{- $pod := dict "root" . "isNode" false -}}
-# Drains the nodes that an upgrade or a rollback is about to stop.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ include "rdb.name" . }}-prepare
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  backoffLimit: 1
-  # A Job continues after Helm's timeout, and `helm uninstall` does not delete it.
-  activeDeadlineSeconds: 86400
-  ttlSecondsAfterFinished: 86400
-  template:
-    metadata:
-      labels:
-        {{- include "rdb.hookLabels" . | nindent 8 }}
-    spec:
-      {{- include "rdb.pod" . | nindent 6 }}
+# Checks that the pods may restart, and drains those that an upgrade or a rollback is about to stop.
+{{ include "rdb.hookJob" (dict "root" . "suffix" "-prepare" "events" "pre-upgrade,pre-rollback" "retries" 0 "printedWhen" "hook-succeeded,hook-failed") }}
       restartPolicy: Never
       volumes:
         {{- include "rdb.tlsVolumes" $pod | nindent 8 }}
@@ -28,9 +14,18 @@ spec:
         {{- include "rdb.certsContainer" $pod | nindent 8 }}
       containers:
         - name: scale
-          args: [node, scale, prepare, --prefix={{ include "rdb.name" . }}-, --to={{ .Values.replicaCount }}]
+          args:
+            - node
+            - scale
+            - prepare
+            - --prefix={{ include "rdb.name" . }}-
+            - --to={{ .Values.replicaCount }}
+            - --endpoints={{ join "," $endpoints }}
           {{- include "rdb.rdbctl" . | nindent 10 }}
             # The ConfigMap still has the old number. Argo CD also runs this hook before it exists.
             - name: RDBCTL_SCALE_FROM
               valueFrom:
                 configMapKeyRef: {name: {{ include "rdb.name" . }}-cluster, key: replicaCount, optional: true}
+            # Unlike a flag, a variable also works with the image of release 0.4.0, which ignores it.
+            - {name: RDBCTL_SCALE_CHECK_RESTART, value: "{{ .Values.upgrade.requireAllPods }}"}
+{{- end }}

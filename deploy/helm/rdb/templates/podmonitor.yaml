@@ -2,25 +2,21 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "rdb.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
-    {{- with .Values.podMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  {{- include "rdb.metadata" (dict "root" . "labels" .Values.podMonitor.labels) | nindent 2 }}
 spec:
   # The alerting rules expect job="rdb".
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
-      {{- include "rdb.nodeLabels" . | nindent 6 }}
+      {{- include "rdb.nodeSelector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: https
       scheme: https
       interval: {{ .Values.podMonitor.interval }}
-      # A pod's name survives a restart, unlike its address.
       relabelings:
+        # With `namespace`, this tells the clusters apart.
+        - {action: replace, replacement: {{ include "rdb.name" . | quote }}, targetLabel: service}
+        # A pod's name survives a restart, unlike its address.
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
       tlsConfig:
         serverName: {{ include "rdb.host" . }}

@@ -1,15 +1,14 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "rdb.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
-  annotations: {{ toJson .Values.service.annotations }}
+  {{- include "rdb.metadata" (dict "root" . "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector:
-    {{- include "rdb.nodeLabels" . | nindent 4 }}
+    {{- include "rdb.nodeSelector" . | nindent 4 }}
   ports:
     - {name: https, port: 8080, targetPort: https}
     {{- range .Values.etcd.stores }}
@@ -19,15 +18,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "rdb.name" . }}-peer
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
+  {{- include "rdb.metadata" (dict "root" . "suffix" "-peer") | nindent 2 }}
 spec:
   clusterIP: None
   # Nodes must find each other to become ready.
   publishNotReadyAddresses: true
   selector:
-    {{- include "rdb.nodeLabels" . | nindent 4 }}
+    {{- include "rdb.nodeSelector" . | nindent 4 }}
   ports:
     - {name: peer, port: 7402}

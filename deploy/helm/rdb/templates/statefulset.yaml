@@ -3,65 +3,36 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.labels" . | nindent 4 }}
+  {{- include "rdb.metadata" (dict "root" .) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ $name }}-peer
   # No pod becomes ready without a majority, so none can wait for the one before it.
   podManagementPolicy: Parallel
+  {{- with .Values.updateStrategy }}
+  updateStrategy: {{ toJson . }}
+  {{- end }}
+  # This cannot change. It may match the pods of a second cluster, which their names keep apart.
   selector:
     matchLabels:
-      {{- include "rdb.nodeLabels" . | nindent 6 }}
+      {{- include "rdb.releaseSelector" . | nindent 6 }}
+      app.kubernetes.io/component: node
   template:
     metadata:
-      labels:
-        {{- include "rdb.nodeLabels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      annotations:
-        kubectl.kubernetes.io/default-container: rdb
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- $annotations := merge dict (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "rdb") }}
+      {{- include "rdb.podMetadata" (dict "root" . "component" "node" "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "rdb.pod" . | nindent 6 }}
-      {{- with .Values.serviceAccountName }}
-      serviceAccountName: {{ quote . }}
-      {{- end }}
-      affinity:
-        {{- with .Values.affinity }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-        {{- if not (hasKey .Values.affinity "podAntiAffinity") }}
-        # A second spread constraint would be ignored on machines that have no zone label.
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    {{- include "rdb.nodeLabels" . | nindent 20 }}
-        {{- end }}
+      {{- include "rdb.scheduling" . | nindent 6 }}
       terminationGracePeriodSeconds: 60
-      topologySpreadConstraints:
-        {{- with .Values.topologySpreadConstraints }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" .Values.zones.enabled }}
-          labelSelector:
-            matchLabels:
-              {{- include "rdb.nodeLabels" . | nindent 14 }}
-        {{- end }}
       initContainers:
         {{- include "rdb.certsContainer" $pod | nindent 8 }}
-        {{- if .Values.restore.from }}
+        {{- with .Values.extraInitContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if .Values.recovery.pausedPods }}
+        {{- include "rdb.recoveryContainer" . | nindent 8 }}
+        {{- else if .Values.restore.from }}
         - name: restore
           args:
             - restore
@@ -75,6 +46,9 @@ spec:
             {{- end }}
             {{- if .Values.restore.identitySecret }}
             - --identity=/etc/rdb/identity/key.txt
+            {{- end }}
+            {{- range .Values.restore.ignoreClusters }}
+            - --ignore-cluster={{ . }}
             {{- end }}
             {{- if .Values.restore.keepTokens }}
             - --keep-tokens
@@ -97,20 +71,13 @@ spec:
             {{- range .Values.etcd.stores }}
             - {name: etcd-{{ .port }}, containerPort: {{ .port }}}
             {{- end }}
-          readinessProbe:
-            httpGet:
-              {{- /* `helm upgrade --reuse-values` from release 0.4.0 has no `readiness`. */}}
-              path: /readyz?serving{{ if (.Values.readiness).requireMajority }}&majority{{ end }}
-              port: https
-              scheme: HTTPS
-            periodSeconds: 1
-            timeoutSeconds: 5
-          # A node responds while it verifies its data, so it needs no startup probe.
-          livenessProbe:
-            httpGet: {path: /livez, port: https, scheme: HTTPS}
-            periodSeconds: 10
-            timeoutSeconds: 10
-            failureThreshold: 6
+          {{- include "rdb.probes" . | trim | nindent 10 }}
+        {{- if .Values.tls.lifetime }}
+        {{- include "rdb.certsContainer" (merge (dict "renews" true) $pod) | nindent 8 }}
+        {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         {{- include "rdb.tlsVolumes" $pod | nindent 8 }}
         - name: cluster
@@ -123,6 +90,10 @@ spec:
         - name: identity
           secret: {secretName: {{ quote . }}, defaultMode: 0440, optional: true}
         {{- end }}
+        {{- if .Values.recovery.pausedPods }}
+        - name: recovery-scratch
+          {{- .Values.recovery.scratchVolume | default (dict "emptyDir" dict) | toYaml | nindent 10 }}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -132,8 +103,9 @@ spec:
       metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ quote . }}
+        {{- $global := ternary dict .Values.global (not .Values.useGlobal) }}
+        {{- with coalesce .Values.persistence.storageClass $global.storageClass $global.defaultStorageClass }}
+        storageClassName: {{ ternary "" . (eq . "-") | quote }}
         {{- end }}
         resources:
           requests: {storage: {{ quote .Values.persistence.size }}}

@@ -1,15 +1,14 @@
+{{- /* The pod stays after the test, for `helm test --logs`. */}}
+{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+{{- $annotations := merge $hook (.Values.hooks.podAnnotations | default dict) }}
 {{- $pod := dict "root" . "isNode" false -}}
-# `helm test`: all nodes are up, and a row can be written and read through the Service.
+# `helm test`: all nodes are up in enough zones, and a row can be written and read through the Service.
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "rdb.name" . }}-test
   namespace: {{ .Release.Namespace | quote }}
-  labels:
-    {{- include "rdb.hookLabels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- include "rdb.podMetadata" (dict "root" . "component" "hook" "annotations" $annotations) | nindent 2 }}
 spec:
   {{- include "rdb.pod" . | nindent 2 }}
   restartPolicy: Never
@@ -18,7 +17,7 @@ spec:
   initContainers:
     {{- include "rdb.certsContainer" $pod | nindent 4 }}
     - name: wait
-      args: [wait, --nodes={{ .Values.replicaCount }}, --for=2m]
+      args: [wait, --nodes={{ .Values.replicaCount }}, {{ with .Values.zones.count }}--zones={{ . }}, {{ end }}--for=2m]
       {{- include "rdb.rdbctl" . | nindent 6 }}
     - name: put
       args: [put, helm-test, result, passed, --ttl=10m]
