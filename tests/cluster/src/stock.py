@@ -49,6 +49,8 @@ def call(append, message):
 def run(caller):
     own = [("grpc.use_local_subchannel_pool", 1)]
     channel = grpc.secure_channel(address, credentials, own)
+    # Old versions of the library can lose the errno of `connect`, and fail their first attempt.
+    grpc.channel_ready_future(channel).result(CALL_SECONDS_MAX)
     append = channel.unary_unary("/rdb.v1.Kv/Append")
     row, number = f"caller-{caller}", 0
     while not stopped.is_set():

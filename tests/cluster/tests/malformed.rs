@@ -1,9 +1,9 @@
 //! Tests that nodes reject malformed, oversized and excess requests, and keep serving.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::limits::KEY_BYTES_MAX;
-use futures::future::join_all;
 use tests::deadline::until;
 use tests::disk::DiskProbe;
 use tests::raw::{Raw, ReadError, request, tcp};
@@ -272,58 +272,70 @@ async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
     is_writable(&cluster, "after").await;
 }
 
+/// Sends more puts at once than a node admits. Returns the keys that it says were not applied, and
+/// how many of those were rejected as busy.
+async fn flood(clients: &[Client], round: usize) -> (Vec<String>, usize) {
+    let mut tasks = tokio::task::JoinSet::new();
+    for (number, client) in (0..12_000).zip(clients.iter().cloned().cycle()) {
+        let key = format!("k{round}-{number}");
+        tasks.spawn(async move {
+            let reply = client.send_within(&Command::put_key("flood", &key, "v"), WAIT_MAX).await;
+            (key, reply)
+        });
+    }
+
+    let mut not_applied = Vec::new();
+    let mut busy = 0;
+    for (key, reply) in tasks.join_all().await {
+        let response = match reply {
+            Ok(response) => response,
+            // A connection may fail in the crowd, but a request that was sent must not hang.
+            Err(none) if none.connected && none.why.contains("TimedOut") => panic!("{key} hangs"),
+            Err(_) => continue,
+        };
+        if response.effect() == Effect::None {
+            assert!(!response.header("retry-after").is_empty(), "{}", response.text());
+            busy += usize::from(response.text().contains("busy"));
+            not_applied.push(key);
+        }
+    }
+    (not_applied, busy)
+}
+
 /// All other nodes are paused, so requests queue up until the node reaches its limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
-    let cluster = Cluster::start_with(Options::default().alone()).await;
+    let options = Options::default().alone().set("limits.request_timeout", "10s");
+    let cluster = Cluster::start_with(options).await;
     let node = cluster.node(0);
-    is_writable(&cluster, "before").await;
-    let idle = node.resident_bytes();
-    cluster.nodes[1..].iter().for_each(Node::pause);
+    // Without the collection, no put would get as far as a log.
+    node.client.ok(&Command::put_key("flood", "first", "v")).await;
     let clients: Vec<Client> = (0..48).map(|_| cluster.another_client(0)).collect();
     // A client without a connection would start a handshake for each of its requests.
     for client in &clients {
         client.page("/livez").await.unwrap();
     }
-    let mut tasks = tokio::task::JoinSet::new();
-    for number in 0..12_000_usize {
-        let client = clients[number % clients.len()].clone();
-        let key = format!("k{number}");
-        tasks.spawn(async move {
-            let reply = client.send(&Command::put_key("flood", &key, "v")).await;
-            (key, reply)
-        });
-    }
-    let mut busy = Vec::new();
-    let mut statuses = std::collections::BTreeMap::<u16, usize>::new();
-    while let Some(done) = tasks.join_next().await {
-        let (key, reply) = done.unwrap();
-        let Ok(response) = reply else { continue };
-        *statuses.entry(response.status).or_default() += 1;
-        assert!(response.took < Duration::from_secs(12), "{:?}", response.took);
-        if response.effect() == Effect::None {
-            assert!(!response.header("retry-after").is_empty(), "{}", response.text());
-            busy.push((key, response));
+
+    cluster.nodes[1..].iter().for_each(Node::pause);
+    // On a slow machine, the first requests may time out before the last ones arrive.
+    let mut not_applied = Vec::new();
+    for round in 1.. {
+        let (keys, busy) = flood(&clients, round).await;
+        not_applied.extend(keys);
+        if busy > 0 {
+            break;
         }
+        assert!(round < 10, "nothing was rejected as busy");
     }
     let peak = node.resident_bytes();
+    assert!(peak < 700 * MEGABYTE, "{peak} bytes");
+
     cluster.nodes[1..].iter().for_each(Node::resume);
     cluster.wait_settled().await;
     serves_again(&cluster).await;
-    eprintln!(
-        "responses by status {statuses:?}; {} MiB, {} MiB idle",
-        peak / MEGABYTE,
-        idle / MEGABYTE
-    );
-    let rejected = busy.iter().filter(|(_, response)| response.text().contains("busy")).count();
-    assert!(rejected > 0, "nothing was rejected as busy: {statuses:?}");
-    assert!(peak < 700 * MEGABYTE, "{peak} bytes");
-    let sample = busy.iter().step_by((busy.len() / 300).max(1));
-    let reads = sample.map(|(key, _)| {
-        let get = Command::get_key("flood", key);
-        async move { node.client.ok(&get).await.triple().value }
-    });
-    let found = join_all(reads).await;
-    assert!(found.iter().all(String::is_empty), "a rejected write was applied");
+    let stored = cluster.shell("rdbctl export flood --timeout 1m").ok();
+    let words = BTreeSet::from_iter(stored.split('"'));
+    assert!(words.contains("first"), "{stored}");
+    assert_eq!(not_applied.iter().find(|key| words.contains(key.as_str())), None);
     is_writable(&cluster, "after").await;
 }
