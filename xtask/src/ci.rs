@@ -29,8 +29,9 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool, String> {
         return Ok(true);
     }
 
-    let finished = run_steps(Runner::new(root, &commit)?, &chosen);
-    let waiting = STEPS.iter().filter(|step| matches!(step.when, When::InTurn { .. }));
+    let runner = Runner::new(root, &commit)?.starting_within(selection.start_within);
+    let finished = run_steps(runner, &chosen);
+    let waiting = STEPS.iter().filter(|step| step.takes_turns());
     let waiting: Vec<_> = waiting.filter(|step| !chosen.contains(step)).collect();
     if selection.named.is_empty() && !waiting.is_empty() {
         println!("not in this run: {}; `--all` adds them", names(&waiting));
@@ -68,7 +69,10 @@ pub(crate) fn print_other_steps() {
 /// Runs the steps in their lanes, and prints a table of their results.
 fn run_steps(runner: Runner, steps: &[&Step]) -> Vec<Finished> {
     let run_lane = |lane| {
-        steps.iter().filter(|step| step.lane == lane).for_each(|step| runner.run(step));
+        let mut steps = Vec::from_iter(steps.iter().filter(|step| step.lane == lane));
+        // The steps of every run go first, because the others may run out of time.
+        steps.sort_by_key(|step| step.takes_turns());
+        steps.into_iter().for_each(|step| runner.run(step));
     };
 
     run_lane(Lane::First);

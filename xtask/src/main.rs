@@ -41,7 +41,7 @@ const USAGE: &str = "usage: cargo xtask <command>
          run a suite of .config/nextest.toml, such as cluster; takes the flags of cargo-nextest
   setup [STEP...]
          install the tools of all steps of CI, or of the named ones; no other command installs any
-  ci [STEP...] [--all] [--skip STEP] [--since COMMIT] [--list]
+  ci [STEP...] [--all] [--skip STEP] [--since COMMIT] [--start-within SECONDS] [--list]
          run the steps of CI that are due, all of them, or the named ones, such as clippy
   release-check [STEP...]
          run all steps that have not yet passed on this commit, or the named ones; also builds the
@@ -50,7 +50,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
   package [--binaries DIR] [--out DIR]
-         make a Debian package, a tarball and their checksums (in target/debian);
+         make a Debian package, a tarball, the Helm chart and their checksums (in target/debian);
          builds rdb and rdbctl unless given
   platforms [macos|arm64]
          type-check rdb and rdbctl for macOS; build them for ARM64 Linux, and run them under qemu

@@ -1,5 +1,7 @@
 //! Decides which steps a run of CI includes.
 
+use std::time::Duration;
+
 use super::step::{Step, TURNS, When};
 use super::steps::STEPS;
 
@@ -11,12 +13,14 @@ pub(super) struct Selection {
     pub since: Option<String>,
     /// Prints the steps instead of running them.
     pub list: bool,
+    /// Steps that take turns do not start later than this.
+    pub start_within: Option<Duration>,
     all: bool,
     skipped: Vec<&'static Step>,
 }
 
 impl Selection {
-    /// Parses `[STEP...] [--all] [--skip STEP]... [--since COMMIT] [--list]`.
+    /// Parses the arguments that `cargo xtask help` lists for `ci`.
     pub(super) fn parse(arguments: &[&str]) -> Result<Self, String> {
         let mut selection = Self::default();
         let mut arguments = arguments.iter().copied();
@@ -28,6 +32,11 @@ impl Selection {
                 "--since" => {
                     selection.since =
                         Some(arguments.next().ok_or("--since needs a commit")?.into());
+                }
+                "--start-within" => {
+                    let seconds = arguments.next().and_then(|text| text.parse().ok());
+                    let seconds = seconds.ok_or("--start-within needs a number of seconds")?;
+                    selection.start_within = Some(Duration::from_secs(seconds));
                 }
                 name => selection.named.push(find(name)?),
             }

@@ -5,8 +5,9 @@ use std::path::Path;
 use crate::cargo;
 use crate::setup::Toolset;
 
-/// The number of days within which every step of CI has its turn.
-pub(super) const TURNS: u64 = 7;
+/// The number of days within which every step of CI has its turn. It is not a week, or some steps
+/// would always fall on a weekend without commits.
+pub(super) const TURNS: u64 = 8;
 
 /// One shell command.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,6 +94,11 @@ impl Step {
 
     pub(super) const fn for_release(self) -> Self {
         Self { when: When::Release, timeout_minutes: 120, ..self }
+    }
+
+    /// Whether only some runs of CI include the step.
+    pub(super) fn takes_turns(&self) -> bool {
+        matches!(self.when, When::InTurn { .. })
     }
 
     /// Returns what this machine lacks to run the step, if anything.

@@ -60,7 +60,13 @@ pub(super) const STEPS: &[Step] = &[
         .timeout_minutes(60)
         .in_turn(
             0,
-            &["raft/src/host/space", "state/src/store/shrink", "tests/cluster/tests/space"],
+            &[
+                "raft/src/group/admission",
+                "raft/src/host/",
+                "state/src/data/cost",
+                "state/src/store/shrink",
+                "tests/cluster/tests/space",
+            ],
         ),
     Step::new(Clusters, "s3", "cargo xtask test --profile s3")
         .about("encrypted backups in S3")
@@ -109,7 +115,7 @@ pub(super) const STEPS: &[Step] = &[
         .about("the Helm chart on a real Kubernetes")
         .tools(&[Toolset::Helm])
         .needing(KUBERNETES_NODE)
-        .in_turn(6, &["deploy/helm/", "tests/kubernetes/"]),
+        .in_turn(7, &["deploy/helm/", "tests/kubernetes/"]),
     Step::new(Clusters, "overload", "cargo xtask overload --short --seconds 40")
         .about("that one role's overload spares another role")
         .tools(&[Toolset::Containers])
@@ -148,4 +154,4 @@ pub(super) const STEPS: &[Step] = &[
 ];
 
 const IMAGE_FROM_SOURCE: &str = "env RDB_TEST_IMAGE_FROM_SOURCE=1 RDB_PROFILE=dist \
-    cargo xtask test --profile containers promises";
+    cargo xtask test --profile containers promises --no-capture";
