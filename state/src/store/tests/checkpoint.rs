@@ -23,6 +23,11 @@ fn open_hooked(
     fixture: &Fixture,
     hook: impl Fn(&Store, CrashPoint) -> Result<(), Fault> + Send + Sync + 'static,
 ) -> Arc<Store> {
+    // Closing waits for that checkpoint, even if an injected bug reports it too early.
+    let earlier = open(fixture, THIS_BOOT);
+    fixture.apply(&earlier, &log_to(10));
+    earlier.close().unwrap();
+
     let armed = Arc::new(OnceLock::<std::sync::Weak<Store>>::new());
     let subject = Arc::clone(&armed);
     let steps = Steps::hooked(move |step| {
@@ -30,7 +35,6 @@ fn open_hooked(
     });
     let options = OpenOptions { group: GROUP, ..fixture.options(THIS_BOOT) };
     let store = Arc::new(Store::open_watched(&fixture.path(), options, steps).unwrap());
-    fixture.apply(&store, &log_to(10));
     armed.set(Arc::downgrade(&store)).unwrap();
     store
 }
