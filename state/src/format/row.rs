@@ -13,6 +13,8 @@
 //!
 //! * K1: a row that is read has a valid checksum, or the process stops.
 
+mod known_keys;
+
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -81,7 +83,10 @@ impl<'t> Row<'t> {
         hasher.update(&row.expiry());
         row.lineage().iter().for_each(|lineage| hasher.update(lineage.as_flattened()));
         hasher.update(value);
-        Self { check: hasher.digest128(), ..row }
+
+        let row = Self { check: hasher.digest128(), ..row };
+        known_keys::insert(collection, user_key, &row);
+        row
     }
 
     /// Decodes a stored row and verifies its checksum (K1). An `Err` describes the corruption.
@@ -92,19 +97,26 @@ impl<'t> Row<'t> {
     ) -> Result<Self, &'static str> {
         #[cfg(test)]
         OPENED.set(OPENED.get() + 1);
-        Self::decode(collection, user_key, stored)
+
+        let row = Self::parse(stored)?;
+        if !row.is_intact(collection, user_key) && !InjectedBug::ChecksumUnread.is_active() {
+            return Err("row checksum does not match");
+        }
+        Ok(row)
     }
 
-    /// Whether a stored row has a valid checksum under this key.
-    pub(crate) fn is_intact(collection: CollectionId, user_key: &[u8], stored: &'t [u8]) -> bool {
-        Self::decode(collection, user_key, stored).is_ok()
+    /// Whether a [parsed](Self::parse) row was written under this key. Rarely reads a long value.
+    pub(crate) fn has_key(&self, collection: CollectionId, user_key: &[u8]) -> bool {
+        known_keys::contains(collection, user_key, self) || self.is_intact(collection, user_key)
     }
 
-    fn decode(
-        collection: CollectionId,
-        user_key: &[u8],
-        stored: &'t [u8],
-    ) -> Result<Self, &'static str> {
+    fn is_intact(&self, collection: CollectionId, user_key: &[u8]) -> bool {
+        let expected = Self::with(collection, user_key, self.version, self.attributes, self.value);
+        expected.check == self.check
+    }
+
+    /// Decodes a stored row without verifying it, so the result must not reach a client.
+    pub(crate) fn parse(stored: &'t [u8]) -> Result<Self, &'static str> {
         let short = "row is too short";
         let number = |bytes: &'t [u8]| {
             bytes.split_first_chunk().map(|(it, rest)| (u64::from_be_bytes(*it), rest)).ok_or(short)
@@ -124,12 +136,7 @@ impl<'t> Row<'t> {
             _ => return Err("row has unknown flags"),
         };
         let attributes = Attributes { expiry_ms: (expiry_ms > 0).then_some(expiry_ms), lineage };
-        let row = Self::with(collection, user_key, version, attributes, value);
-        let passes = row.check == u128::from_be_bytes(*stored_check);
-        if !passes && !InjectedBug::ChecksumUnread.is_active() {
-            return Err("row checksum does not match");
-        }
-        Ok(row)
+        Ok(Self { version, check: u128::from_be_bytes(*stored_check), attributes, value })
     }
 
     /// Whether the row's TTL has passed at this shard time.

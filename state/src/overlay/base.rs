@@ -10,6 +10,12 @@ use heed::types::Bytes;
 
 use super::{Database, Key, Pair};
 
+/// Two adjacent keys in LMDB. `None` is the start or the end of the table.
+pub(crate) struct Gap<'t> {
+    pub(crate) before: Option<&'t [u8]>,
+    pub(crate) after: Option<&'t [u8]>,
+}
+
 /// Iterates over a range, and fails at a key that is out of order.
 pub(crate) struct BaseRange<'t> {
     /// Runs past `end`. It is `None` once the range is over.
@@ -31,8 +37,7 @@ impl<'t> BaseRange<'t> {
 
     pub(super) fn next_pair(&mut self) -> heed::Result<Option<Pair<'t>>> {
         if let Some(pair) = self.read()? {
-            let end = self.end.as_ref().map(|end| &**end);
-            if RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), pair.0) {
+            if reaches(&self.end, pair.0) {
                 return Ok(Some(pair));
             }
             // If damage has put this key past the end, the next one is lower.
@@ -50,6 +55,12 @@ impl<'t> BaseRange<'t> {
         }
         Ok(pair)
     }
+}
+
+/// Whether a range with this end extends to `key`.
+pub(super) fn reaches(end: &Bound<Key>, key: &[u8]) -> bool {
+    let end = end.as_ref().map(|end| &**end);
+    RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), key)
 }
 
 /// Returns the last pair before `key`, and the next pair. Fails if either is out of order.
@@ -81,10 +92,10 @@ pub(super) fn neighbours<'t>(
 }
 
 /// Reports corruption at `key` unless it is intact.
-pub(super) fn require(is_intact: bool, key: &[u8]) -> heed::Result<()> {
+pub(crate) fn require(is_intact: bool, key: &[u8]) -> heed::Result<()> {
     if is_intact {
         return Ok(());
     }
-    let what = format!("row {} fails its checksum, or is out of order", hex::encode(key));
+    let what = format!("row {} fails its checksum, or is out of place", hex::encode(key));
     Err(heed::Error::Decoding(what.into()))
 }

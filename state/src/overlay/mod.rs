@@ -22,6 +22,7 @@ mod table;
 mod tests;
 mod txn;
 
+pub(crate) use base::{Gap, require};
 pub(crate) use key::Key;
 pub(crate) use layer::{Layer, Layers};
 pub(crate) use range::Range;
@@ -32,4 +33,4 @@ pub(crate) use txn::{Finished, RoTxn, RwTxn, Spill};
 type Database = heed::Database<heed::types::Bytes, heed::types::Bytes>;
 
 /// A key and its value.
-type Pair<'t> = (&'t [u8], &'t [u8]);
+pub(crate) type Pair<'t> = (&'t [u8], &'t [u8]);

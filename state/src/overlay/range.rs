@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
-use super::base::BaseRange;
+use super::base::{BaseRange, reaches};
 use super::layer::{Changes, Tombstone};
 use super::{Database, Key, Pair};
 
@@ -103,7 +103,7 @@ impl<'t> Levels<'t> {
         merge.advance_puts();
         // Most scans of a large table meet no change.
         if merge.next_put.is_none()
-            && !merge.tombstone.is_some_and(|tombstone| merge.reaches(tombstone.start))
+            && !merge.tombstone.is_some_and(|tombstone| reaches(&merge.end, tombstone.start))
             && let Some(below) = merge.below
         {
             return Ok(below);
@@ -162,7 +162,7 @@ impl<'t> Merge<'t> {
     }
 
     fn advance_puts(&mut self) {
-        self.next_put = self.puts.next().map(pair).filter(|(key, _)| self.reaches(key));
+        self.next_put = self.puts.next().map(pair).filter(|(key, _)| reaches(&self.end, key));
     }
 
     /// Returns the next pair of the lower levels that no tombstone covers.
@@ -179,10 +179,6 @@ impl<'t> Merge<'t> {
         }
         self.below = None;
         Ok(None)
-    }
-
-    fn reaches(&self, key: &[u8]) -> bool {
-        RangeBounds::<[u8]>::contains(&(Bound::Unbounded, self.end_bound()), key)
     }
 
     fn end_bound(&self) -> Bound<&[u8]> {

@@ -10,7 +10,7 @@ use heed::DatabaseStat;
 
 use super::range::Levels;
 use super::txn::Target;
-use super::{Database, Key, Pair, Range, RoTxn, RwTxn, base};
+use super::{Database, Gap, Key, Pair, Range, RoTxn, RwTxn, base};
 
 /// A table of byte keys and byte values, sorted by key.
 #[derive(Clone, Copy)]
@@ -31,19 +31,24 @@ impl Table {
 
     /// Fails if a damaged key may hide pairs at `key`, where a lookup has found nothing or a scan
     /// starts or ends. `is_intact` checks a neighbour's key against its value.
-    pub(crate) fn verify_gap(
+    pub(crate) fn verify_gap<'t>(
         self,
-        txn: &RoTxn<'_>,
+        txn: &'t RoTxn<'_>,
         key: &[u8],
         is_intact: impl Fn(&[u8], &[u8]) -> bool,
-    ) -> heed::Result<()> {
+    ) -> heed::Result<Gap<'t>> {
         let neighbours = base::neighbours(self.database, txn.base(), key)?;
         for (neighbour, value) in neighbours.into_iter().flatten() {
-            // An outdated value may refer to another one that no longer exists.
-            let passes = is_intact(neighbour, value) || txn.levels(self).has_changed(neighbour);
-            base::require(passes, neighbour)?;
+            base::require(is_intact(neighbour, value), neighbour)?;
         }
-        Ok(())
+
+        let [before, after] = neighbours.map(|pair| pair.map(|(key, _)| key));
+        Ok(Gap { before, after })
+    }
+
+    /// Whether a layer has replaced or deleted what LMDB holds under `key`.
+    pub(crate) fn has_changed(self, txn: &RoTxn<'_>, key: &[u8]) -> bool {
+        txn.levels(self).has_changed(key)
     }
 
     pub(crate) fn get_greater_than<'t>(

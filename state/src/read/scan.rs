@@ -43,6 +43,7 @@ use crate::format::counts::Counts;
 use crate::format::index;
 use crate::format::key::{self, PREFIX_BYTES};
 use crate::format::row::{self, Row};
+use crate::overlay::{Pair, require};
 
 /// The most work for one page, in bytes read.
 const WORK_BYTES_MAX: usize = 64 << 20;
@@ -136,6 +137,8 @@ impl View {
                 work += SEEK_BYTES * merge.skip(prefix)?;
             }
         }
+
+        merge.verify_next_keys()?;
         Ok(Ok(ScanPart { rows: page.rows, served, more: page.more }))
     }
 }
@@ -239,13 +242,15 @@ struct Merge<'v, 's> {
 }
 
 /// Keys and values of `rows` or `values`, in order.
-type TableEntries<'v> = Box<dyn Iterator<Item = heed::Result<(&'v [u8], &'v [u8])>> + 'v>;
+type TableEntries<'v> = Box<dyn Iterator<Item = heed::Result<Pair<'v>>> + 'v>;
 
 /// One shard's range and its next entry.
 struct Cursor<'v> {
     shard: ShardId,
     entries: TableEntries<'v>,
     next: Option<ScanEntry<'v>>,
+    /// The key and value of `next` in the table.
+    next_pair: Option<Pair<'v>>,
 }
 
 /// The parts of an entry of `rows` or `values` that the merge needs.
@@ -278,7 +283,7 @@ impl<'v, 's> Merge<'v, 's> {
 
     fn add(&mut self, shard: ShardId) -> Result<(), Fault> {
         let entries = self.entries(shard, &self.span.classes.0)?;
-        self.cursors.push(Cursor { shard, entries, next: None });
+        self.cursors.push(Cursor { shard, entries, next: None, next_pair: None });
         self.advance(self.cursors.len() - 1)
     }
 
@@ -316,12 +321,27 @@ impl<'v, 's> Merge<'v, 's> {
         };
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds = (Bound::Included(&first[..]), past);
-        let View { txn, tables, .. } = self.view;
+        let View { txn, tables, rows, .. } = self.view;
         Ok(if self.span.by_value {
-            Box::new(tables.values.range(txn, &bounds).or_fault("open scan", tables.path())?)
+            Box::new(rows.index_range(txn, &bounds).or_fault("open scan", tables.path())?)
         } else {
             Box::new(self.view.range(&bounds)?)
         })
+    }
+
+    /// Fails if damage has moved the next key of a shard out of the page (K10).
+    fn verify_next_keys(&self) -> Result<(), Fault> {
+        let View { txn, rows, .. } = self.view;
+        let unfinished =
+            self.heap.iter().filter_map(|Reverse((_, number))| self.cursors.get(*number));
+        for (key, value) in unfinished.filter_map(|cursor| cursor.next_pair) {
+            let is_intact = match self.span.by_value {
+                true => rows.is_entry_intact(txn, key, value),
+                false => rows.is_key_intact(txn, key, value),
+            };
+            require(is_intact, key).or_fault("scan rows", self.view.path())?;
+        }
+        Ok(())
     }
 
     /// Returns the smallest remaining class, if any.
@@ -360,6 +380,7 @@ impl<'v, 's> Merge<'v, 's> {
         let path = self.view.path();
         let cursor = self.cursors.get_mut(number).expect("the heap holds valid cursor indexes");
         let found = cursor.entries.next().transpose().or_fault("scan rows", path)?;
+        cursor.next_pair = found;
         cursor.next = match found {
             None => None,
             Some((stored_key, stored_value)) => {

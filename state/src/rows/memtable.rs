@@ -23,7 +23,6 @@
 //! and earlier if the map exceeds its [`Limits`](super::table::Limits).
 //! A row above [`BUFFERED_BYTES_MAX`] is not buffered, but the pointer to its blob is.
 
-mod gap;
 mod map;
 mod range;
 mod record;
@@ -40,7 +39,7 @@ use crate::format::tables::{Table, Tables};
 use crate::overlay::RoTxn;
 use map::Map;
 pub(crate) use map::RowKey;
-pub(crate) use range::{FoundRow, Rows};
+pub(crate) use range::{EndCheck, FoundRow, Rows};
 use record::Band;
 use writer::Writer;
 pub(crate) use writer::is_long;
@@ -86,6 +85,11 @@ impl Memtable {
     /// Returns a read-only copy. The map is persistent, so this takes constant time.
     pub(crate) fn frozen(&self) -> Self {
         Self { buffered: self.buffered.clone(), writer: Writer::default() }
+    }
+
+    /// Whether a record has replaced whatever `rows` holds under this key.
+    pub(crate) fn is_buffered(&self, row_key: &[u8]) -> bool {
+        self.buffered.get(row_key).is_some()
     }
 
     /// Returns the row or pointer under `row_key`, from `recent` or `rows` (K6), and its place.

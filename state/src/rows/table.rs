@@ -18,6 +18,7 @@ mod activity;
 mod blobs;
 mod bulk;
 mod cache;
+mod gap;
 pub(crate) mod limits;
 mod loose;
 mod run;
@@ -42,7 +43,7 @@ use crate::format::move_changes::ChangeRecorder;
 use crate::format::row::{self, Row};
 use crate::format::shards::Shard;
 use crate::format::tables::Tables;
-use crate::overlay::{RoTxn, RwTxn};
+use crate::overlay::{Pair, RoTxn, RwTxn};
 use activity::Activity;
 use blobs::BlobWriter;
 use cache::Cache;
@@ -198,7 +199,7 @@ impl RowTable {
         let path = self.tables.path();
         let found = self.memtable.get(&self.tables, txn, row_key).or_fault("read row", path)?;
         let Some((stored, place)) = found else {
-            self.memtable.verify_gap(&self.tables, txn, row_key).or_fault("read row", path)?;
+            self.verify_missing(txn, row_key).or_fault("read row", path)?;
             return Ok(None);
         };
 
@@ -225,7 +226,19 @@ impl RowTable {
         txn: &'t RoTxn<'_>,
         bounds: &KeyBounds<'_>,
     ) -> heed::Result<Rows<'t>> {
-        self.memtable.range(&self.tables, txn, bounds)
+        let end_check = self.verify_row_range(txn, bounds)?;
+        Ok(self.memtable.range(&self.tables, txn, bounds)?.with_end_check(end_check))
+    }
+
+    /// Iterates in order over the index entries in `bounds`, without verifying them.
+    pub(crate) fn index_range<'t>(
+        &'t self,
+        txn: &'t RoTxn<'_>,
+        bounds: &KeyBounds<'_>,
+    ) -> heed::Result<impl Iterator<Item = heed::Result<Pair<'t>>> + use<'t>> {
+        let end_check = self.verify_index_range(txn, bounds)?;
+        let damage_at_end = end_check.into_iter().filter_map(|check| check().err());
+        Ok(self.tables.values.range(txn, bounds)?.chain(damage_at_end.map(Err)))
     }
 
     /// Returns up to `keys_max` row keys with this prefix. Starts after `last` if that has the

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
-use std::ops::Bound;
 
 use disk::{Prefetch, ReadAhead};
 
@@ -10,11 +9,14 @@ use super::map::Entries;
 use super::{Memtable, recorded};
 use crate::format::blob::{self, Pointer};
 use crate::format::key::KeyBounds;
-use crate::format::tables::Tables;
-use crate::overlay::{Key, Range, RoTxn};
+use crate::format::tables::{Table, Tables};
+use crate::overlay::{Range, RoTxn};
 
 /// How many rows are requested from the disk together.
 const PREFETCHED_ROWS: usize = 64;
+
+/// Looks for damage at the end of a range.
+pub(crate) type EndCheck<'t> = Box<dyn FnOnce() -> heed::Result<()> + 't>;
 
 /// A merging iterator over `recent` and `rows`, which yields keys and encoded rows.
 pub(crate) struct Rows<'t> {
@@ -24,10 +26,10 @@ pub(crate) struct Rows<'t> {
     prefetch: Prefetch,
     /// The next rows, whose pages the kernel is loading.
     prefetched: VecDeque<heed::Result<FoundRow<'t>>>,
-    /// The key at which to look for damage once `placed` has ended.
-    unverified_end: Option<Key>,
-    memtable: &'t Memtable,
-    tables: &'t Tables,
+    /// Runs once `placed` has ended.
+    end_check: Option<EndCheck<'t>>,
+    recent: Table,
+    meta: Table,
     txn: &'t RoTxn<'t>,
 }
 
@@ -50,28 +52,29 @@ impl Memtable {
     /// Iterates in order over the stored rows with keys in `bounds`, from `recent` and `rows` (K6).
     pub(crate) fn range<'t>(
         &'t self,
-        tables: &'t Tables,
+        tables: &Tables,
         txn: &'t RoTxn<'_>,
         bounds: &KeyBounds<'_>,
     ) -> heed::Result<Rows<'t>> {
-        if let Some(start) = bound_key(bounds.0) {
-            self.verify_gap(tables, txn, start)?;
-        }
         Ok(Rows {
             placed: tables.rows.range(txn, bounds)?.peekable(),
             buffered: self.buffered.range(*bounds).peekable(),
             read_ahead: ReadAhead::default(),
             prefetch: Prefetch::default(),
             prefetched: VecDeque::new(),
-            unverified_end: bound_key(bounds.1).map(Key::from),
-            memtable: self,
-            tables,
+            end_check: None,
+            recent: tables.recent,
+            meta: tables.meta,
             txn,
         })
     }
 }
 
 impl<'t> Rows<'t> {
+    pub(crate) fn with_end_check(self, end_check: Option<EndCheck<'t>>) -> Self {
+        Self { end_check, ..self }
+    }
+
     /// Iterates over the keys alone, which reads rows only at the ends of the range.
     pub(crate) fn keys(mut self) -> impl Iterator<Item = heed::Result<&'t [u8]>> {
         debug_assert!(self.prefetched.is_empty(), "the scan has not started");
@@ -103,13 +106,10 @@ impl<'t> Rows<'t> {
         Some(self.advance()?.and_then(|(row_key, origin)| {
             let stored = match origin {
                 Origin::Placed(stored) => stored,
-                Origin::Buffered(number) => {
-                    recorded(self.tables.recent, self.txn, (row_key, number))?
-                }
+                Origin::Buffered(number) => recorded(self.recent, self.txn, (row_key, number))?,
             };
             let blob = Pointer::parse(stored);
-            let stored = blob::resolve(self.tables.meta, self.txn, stored)?;
-            Ok(FoundRow { row_key, stored, blob })
+            Ok(FoundRow { row_key, stored: blob::resolve(self.meta, self.txn, stored)?, blob })
         }))
     }
 
@@ -125,9 +125,7 @@ impl<'t> Rows<'t> {
                 return Some(placed.map(|(row_key, row)| (row_key, Origin::Placed(row))));
             }
             (None, _) => {
-                if let Some(end) = self.unverified_end.take()
-                    && let Err(damage) = self.memtable.verify_gap(self.tables, self.txn, &end)
-                {
+                if let Some(Err(damage)) = self.end_check.take().map(|check| check()) {
                     return Some(Err(damage));
                 }
             }
@@ -142,12 +140,5 @@ impl<'t> Iterator for Rows<'t> {
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(self.next_row()?.map(|found| (found.row_key, found.stored)))
-    }
-}
-
-fn bound_key(bound: Bound<&[u8]>) -> Option<&[u8]> {
-    match bound {
-        Bound::Included(key) | Bound::Excluded(key) => Some(key),
-        Bound::Unbounded => None,
     }
 }

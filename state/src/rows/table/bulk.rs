@@ -54,10 +54,15 @@ impl RowTable {
         prefix: &[u8],
         rows_max: usize,
     ) -> Result<usize, Fault> {
-        let Self { tables, indexed, counts, memtable, blobs, summary, .. } = self;
-        let (past, path) = (key::past_prefix(prefix), tables.path());
+        let past = key::past_prefix(prefix);
         let bounds =
             (Bound::Included(prefix), past.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        self.verify_row_range(txn, &bounds)
+            .and_then(|end_check| end_check.map_or(Ok(()), |check| check()))
+            .or_fault("sweep rows", self.tables.path())?;
+
+        let Self { tables, indexed, counts, memtable, blobs, summary, .. } = self;
+        let path = tables.path();
         let (mut keys, mut entries) = (Vec::new(), Vec::new());
         let mut left = rows_max;
         let mut pointers = Vec::new();

@@ -53,6 +53,14 @@ impl<R: Record<Key: Hash>> Cache<R> {
         Ok(&mut cached.current)
     }
 
+    /// Returns the current record without caching it.
+    pub(super) fn peek(&self, txn: &RoTxn<'_>, key: R::Key) -> Result<Option<R>, Fault> {
+        match self.records.get(&key) {
+            Some(cached) => Ok(cached.current.clone()),
+            None => R::read(&self.tables, txn, key),
+        }
+    }
+
     /// Writes the changed records to the table, in key order.
     pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         self.used.sort_unstable();
