@@ -46,6 +46,16 @@ fn run_with_cas(folder: &Path, script: &str) {
     assert!(output.status.success(), "{output:?}");
 }
 
+#[test]
+fn certs_rejects_a_truncated_chain() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = "head -3 root.crt >cut.crt
+        rdb certs --ca-cert team.crt --ca-key team.key --ca-chain cut.crt --out out --node db1 \
+            2>error && exit 1
+        grep 'cut.crt.*truncated' error";
+    run_with_cas(folder.path(), script);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_trusts_only_the_root_connects_and_is_warned_of_its_expiry() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;

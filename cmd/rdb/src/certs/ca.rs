@@ -65,7 +65,10 @@ impl Ca {
     /// Adds CAs that may be above this one, without trusting them.
     pub(super) fn add_issuers(&mut self, file: &Path) -> Result<(), Failure> {
         let pem = fs::read(file).map_err(|error| unusable(file, error))?;
-        self.known_cas.extend(parse_all(&pem));
+        for ca in CertificateDer::pem_slice_iter(&pem) {
+            self.known_cas
+                .push(ca.map_err(|_| unusable(file, "its PEM is truncated or malformed"))?);
+        }
         Ok(())
     }
 
