@@ -125,6 +125,8 @@ pub struct Options {
     pub advertised: BTreeMap<String, String>,
     /// Whether only monitoring and the operator are served while auth is disabled.
     pub require_auth: bool,
+    /// Whether the status tells clients that backups are meant to be encrypted.
+    pub encrypts_backups: bool,
     /// The file for the one-time admin code, if no certificate can identify the operator.
     pub admin_code_file: Option<PathBuf>,
     /// How long a stopping node lets requests finish, after `drain_notice`.
@@ -208,6 +210,7 @@ impl Options {
             allowed_origins: Vec::new(),
             advertised: BTreeMap::new(),
             require_auth: false,
+            encrypts_backups: false,
             admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),

@@ -108,6 +108,9 @@ pub struct Diagnostics {
     /// The node's scheduled backups, if it has `backup.to`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<NodeBackups>,
+    /// Whether the node has `backup.recipients`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub encrypts_backups: bool,
     /// The cluster's zones and dedicated groups.
     pub placement: PlacementStatus,
     /// The node's `node.zone`, whether or not the cluster has recorded it.

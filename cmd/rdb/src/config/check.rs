@@ -74,6 +74,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         drain_notice,
         allowed_origins,
         require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
+        encrypts_backups: !backup::recipients(check).is_empty(),
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
         etcd_version: etcd_version(check),

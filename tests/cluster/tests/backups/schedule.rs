@@ -12,7 +12,11 @@ use tests::{Cluster, Options};
 const WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// Waits until every running node reports the wanted state.
-async fn wait_for(cluster: &Cluster, what: &str, wanted: impl Fn(&NodeBackups) -> bool) -> Backups {
+pub(super) async fn wait_for(
+    cluster: &Cluster,
+    what: &str,
+    wanted: impl Fn(&NodeBackups) -> bool,
+) -> Backups {
     let library = cluster.library();
     until(what, WAIT_MAX, async || {
         let backups = library.backups().await.map_err(|error| error.to_string())?;
@@ -46,13 +50,12 @@ async fn a_lost_directory_is_reported_and_backups_resume_without_the_first_node(
     let cluster = Cluster::start_with(options).await;
     cluster.shell("rdbctl put users alice 1").ok();
     wait_for(&cluster, "a backup of the first row", |node| has_rows(node, 1)).await;
-    for folder in [to.clone(), to.join(&cluster.cluster_id)] {
+    cluster.shell(&format!("mkdir {0}/manual && ln -s {0}/manual link", to.display())).ok();
+    for folder in [to.clone(), to.join(&cluster.cluster_id), cluster.root().join("link")] {
         let plain = cluster.shell(&format!("rdbctl backup {}/plain", folder.display()));
         assert!(plain.code == Some(2) && plain.err.contains("--recipient"), "{plain:?}");
         assert!(!folder.join("plain").exists());
     }
-    let elsewhere = cluster.shell("rdbctl backup plain");
-    assert!(elsewhere.code == Some(0) && elsewhere.err.contains("--recipient"), "{elsewhere:?}");
     cluster.shell(&format!("rdbctl backup {} --unencrypted", to.display())).ok();
 
     fs::rename(&to, &unmounted).unwrap();
@@ -76,6 +79,20 @@ async fn a_lost_directory_is_reported_and_backups_resume_without_the_first_node(
     let file = to.join(&cluster.cluster_id).join(&backups.nodes[0].last.as_ref().unwrap().name);
     fs::write(cluster.root().join("key.txt"), keys.identity).unwrap();
     cluster.shell(&format!("rdbctl backup verify {} --identity key.txt", file.display())).ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plain_backup_warns_of_recipients_that_the_nodes_have_never_used() {
+    let recipient = KeyPair::generate().recipient.to_string();
+    let options = Options::default().nodes(1).set("backup.recipients", &recipient);
+    let cluster = Cluster::start_with(options).await;
+
+    for (arguments, warns) in [("plain", true), ("- >piped", true), ("meant --unencrypted", false)]
+    {
+        let backup = cluster.shell(&format!("rdbctl backup {arguments}"));
+        assert_eq!(backup.code, Some(0), "{backup:?}");
+        assert_eq!(backup.err.contains("--recipient"), warns, "{backup:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,21 +1,17 @@
 //! Decides whether a manual backup is encrypted, and keeps a plain one from going unnoticed.
 //!
-//! The nodes' keys are in files that this command does not read, but their backups show them.
+//! The nodes' keys are in files that this command does not read, so it only learns that they exist.
 
 use std::path::Path;
-use std::time::Duration;
 
 use api::ClusterId;
 use archive::{Destination, Location, Recipient, S3Options};
 use clap::Args;
 use client::Client;
-use tokio::time::timeout;
+use client::status::Diagnostics;
 
 use crate::error::{CommandError, usage};
 use crate::output;
-
-/// A cluster that is in trouble must not hold up the command for a warning.
-const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(super) struct EncryptionArgs {
@@ -72,31 +68,43 @@ impl Encryption {
         Ok(())
     }
 
-    /// Checks the destination that `file` would be in, directly or in the cluster's folder.
+    /// Checks each directory above `file`, since any of them may be the nodes' destination.
     pub(super) async fn check_file(
         &self,
         file: &Path,
         cluster: ClusterId,
     ) -> Result<(), CommandError> {
-        let mut folder = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-        folder.pop();
-        if folder.ends_with(cluster.to_string()) {
-            folder.pop();
+        let Ok(folder) = file.with_file_name(".").canonicalize() else { return Ok(()) };
+        for directory in folder.ancestors() {
+            let destination = Location::Path(directory.into()).connect(&S3Options::default())?;
+            self.check_destination(&*destination, cluster).await?;
         }
-        let destination = Location::Path(folder).connect(&S3Options::default())?;
-        self.check_destination(&*destination, cluster).await
+        Ok(())
     }
 
-    /// Warns of a plain backup if the nodes encrypt theirs, wherever they store them.
+    /// Warns of a plain backup if a node asks for encryption, wherever it stores its own.
     pub(super) async fn warn_if_nodes_encrypt(&self, client: &Client) {
-        if self.is_unstated
-            && let Ok(Ok(backups)) = timeout(WARNING_TIMEOUT, client.backups()).await
-            && backups.nodes.iter().flat_map(|node| &node.last).any(|last| last.encrypted)
-        {
+        if self.is_unstated && any_node_encrypts(client).await {
             output::note(
-                "warning: this backup is not encrypted, unlike the nodes' own; replace it with \
-                 one that has --recipient, or pass --unencrypted if you want that",
+                "warning: this backup is not encrypted, although the nodes have \
+                 backup.recipients; replace it with one that has --recipient, or pass \
+                 --unencrypted if you want that",
             );
         }
     }
+}
+
+async fn any_node_encrypts(client: &Client) -> bool {
+    let relayed = client.relayed_statuses().await;
+    if relayed.is_empty() {
+        // The endpoints may be waiting for a node that hangs.
+        return client.diagnose().await.iter().any(|(_, node)| encrypts(node));
+    }
+    relayed.iter().any(|(_, node)| encrypts(node))
+}
+
+/// Release 0.4.0 does not report the setting, but its last backup shows it.
+fn encrypts(node: &Diagnostics) -> bool {
+    let last = node.backups.as_ref().and_then(|backups| backups.last.as_ref());
+    node.encrypts_backups || last.is_some_and(|last| last.encrypted)
 }

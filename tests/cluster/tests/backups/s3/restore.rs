@@ -3,11 +3,13 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use archive::testing::KeyPair;
 use serde_json::Value;
 use tests::s3::{self, S3Server};
 use tests::{Cluster, Options, readme, shell};
 
 use crate::backup::fill;
+use crate::backups::schedule::wait_for;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_drill_restores_every_row_from_the_bucket_alone() {
@@ -70,4 +72,27 @@ async fn manual_backups_in_s3_are_chosen_by_time_and_age_decrypts_a_backup() {
     let flags = ["--fresh", "--restore", &url, "--at", at, &identity, &endpoint, &credentials];
     cluster.resume(&flags).await;
     assert_eq!(cluster.shell("rdbctl export").ok(), rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plain_backup_is_kept_out_of_a_bucket_whose_nodes_encrypt() {
+    let server = S3Server::start().await;
+    let url = server.url("prod");
+    let endpoint = server.endpoint();
+    let credentials = server.credentials_file().display().to_string();
+    let options = Options::default()
+        .nodes(1)
+        .set("backup.to", &url)
+        .set("backup.s3_endpoint", &endpoint)
+        .set("backup.s3_credentials", &credentials)
+        .set("backup.recipients", &KeyPair::generate().recipient.to_string());
+    let cluster = Cluster::start_with(options).await;
+    wait_for(&cluster, "a scheduled backup", |node| node.last.is_some()).await;
+
+    let bucket = format!("{url} --s3-endpoint={endpoint} --s3-credentials={credentials}");
+    cluster.shell(&format!("rdbctl backup {bucket}")).fails(2, "--recipient");
+    cluster.shell(&format!("rdbctl backup {bucket} --unencrypted")).ok();
+
+    let listed = cluster.shell(&format!("rdbctl backups list {bucket} -o plain")).ok();
+    assert_eq!(listed.matches("\tmanual\t").count(), 1, "{listed}");
 }
