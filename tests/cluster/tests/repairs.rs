@@ -93,8 +93,9 @@ async fn a_snapshot_or_a_backup_that_meets_a_flipped_row_starts_its_repair() {
         let cluster = with_value(Options::default().nodes(1)).await;
         let node = cluster.node(0);
         purge_logs(&cluster).await;
-        flip_value(&node.state(1).join("data.mdb"));
+        // A snapshot needs a new entry. After the flip, this write would notice it first.
         node.client.ok(&Command::put_key("rows", "other", "v")).await;
+        flip_value(&node.state(1).join("data.mdb"));
 
         let _interrupted_or_not = cluster.shell(command);
 
