@@ -12,8 +12,8 @@ use crate::builds::Build;
 /// The environment variable that activates a bug.
 const VARIABLE: &str = "RDB_INJECTED_BUG";
 
-/// A run that takes longer is killed.
-const RUN_MAX: Duration = Duration::from_secs(600);
+/// A run that takes longer is killed. In CI, it may get no CPU time during a whole cluster step.
+const RUN_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// How often a running process is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
