@@ -3,13 +3,12 @@
 //! openraft's errors are converted to [`Unavailable`] here. A proposal that was certainly not
 //! appended is reported as not applied. Any other proposal without a result is reported as unknown.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
-    ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
+    ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError,
 };
 use openraft::metrics::RaftMetrics;
 use openraft::raft::{
@@ -21,7 +20,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use api::meter::DurationHistogram;
-use api::{CommandResults, GroupId, Member, NodeId, Payload, Unavailable};
+use api::{CommandResults, GroupId, NodeId, Payload, Unavailable};
 
 use crate::consensus::storage::StateMachine;
 use crate::consensus::{
@@ -170,19 +169,6 @@ impl Handle {
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<Types>, Fatal<Types>> {
         self.0.install_full_snapshot(vote, snapshot).await
-    }
-
-    /// Writes the group's first membership. Fails if the group is already initialized.
-    pub async fn initialize(
-        &self,
-        members: BTreeMap<NodeId, Member>,
-    ) -> Result<(), RaftError<Types, InitializeError<Types>>> {
-        self.0.initialize(members).await
-    }
-
-    /// Whether this replica has a membership.
-    pub async fn is_initialized(&self) -> Result<bool, Fatal<Types>> {
-        self.0.is_initialized().await
     }
 
     /// Purges log entries up to `upto`, as far as a checkpoint covers them. A leader defers the

@@ -166,7 +166,7 @@ impl Node {
         self.spawn(Arc::clone(self).follow_remotes(Arc::clone(cluster)));
         self.spawn_each(cluster, View::open_groups, move |_, cluster, group| {
             let adopted = adopted.clone();
-            async move { first_membership::initialize(&group, &cluster, &adopted).await }
+            async move { first_membership::campaign(&group, &cluster, &adopted).await }
         });
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {

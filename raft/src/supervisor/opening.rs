@@ -3,6 +3,7 @@
 //! The log is opened first, then each group's state, and then openraft is started on both. If they
 //! do not match, the node fails with advice for the operator before it casts any vote.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use api::topology::{GroupState, Phase, Topology};
 use api::{ClusterId, GroupId, NodeId};
 use disk::Fault;
 
+use super::first_membership;
 use crate::consensus::codec::Codec;
 use crate::consensus::handle::Handle;
 use crate::consensus::{Types, storage};
@@ -207,8 +209,10 @@ impl Node {
             ..state::OpenOptions::new(cluster.id, gid, incarnation, disk.boot_id()?, watermark)
         };
         let store = self.open_state(cluster, options).await?;
-        let aligned = storage::align_log(&mut log, store.position().0).await;
-        aligned.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
+        let unusable = |why: io::Error| OpenError::Consensus { group: gid, what: why.to_string() };
+        storage::align_log(&mut log, store.position().0).await.map_err(unusable)?;
+        let adopted = self.registry.adopted().await;
+        first_membership::write(&mut log, cluster, &adopted).await.map_err(unusable)?;
 
         // Starting openraft replays the log, which must stay within the budget too.
         store.limit_memory(self.memory_share(cluster, gid).state_bytes);

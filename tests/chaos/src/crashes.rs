@@ -153,7 +153,7 @@ impl<S: Fn(&str)> Crasher<'_, S> {
         order.shuffle(&mut self.rng);
         let mut armed: Vec<Option<Armed>> = (0..NODES).map(|_| None).collect();
         for n in order {
-            let case = firsts.next().or_else(|| self.choose(n, &others));
+            let case = firsts.next().or_else(|| self.choose(&others));
             *armed.get_mut(n).expect("the index is below NODES") = self.launch(n, case);
         }
         let start = Instant::now();
@@ -171,7 +171,7 @@ impl<S: Fn(&str)> Crasher<'_, S> {
                     others.retain(|case| *case != dead.trigger.case);
                     self.kill_during_recovery(n).await;
                 }
-                let next = self.choose(n, &others);
+                let next = self.choose(&others);
                 *slot = self.launch(n, next);
             }
             sleep(POLL_INTERVAL).await;
@@ -187,16 +187,11 @@ impl<S: Fn(&str)> Crasher<'_, S> {
         Ok(())
     }
 
-    /// Chooses a bootstrap case for node `n`. The first node writes the memberships, and the others
-    /// do so only if it does not. A point that only one unknown node reaches is certain to be hit
-    /// only if all nodes are armed with it, so all get the same case when few are left.
-    fn choose(&mut self, n: usize, cases: &[CrashCase]) -> Option<CrashCase> {
-        let writes = |case: &&CrashCase| {
-            matches!(case.point, CrashPoint::MembershipWriting | CrashPoint::MembershipWritten)
-        };
-        let first = cases.iter().find(writes).filter(|_| n == 0);
-        let other = if cases.len() <= FEW { cases.first() } else { cases.choose(&mut self.rng) };
-        first.or(other).copied()
+    /// Chooses a bootstrap case for a node. A point that only one unknown node reaches is certain
+    /// to be hit only if all nodes are armed with it, so all get the same case when few are left.
+    fn choose(&mut self, cases: &[CrashCase]) -> Option<CrashCase> {
+        let case = if cases.len() <= FEW { cases.first() } else { cases.choose(&mut self.rng) };
+        case.copied()
     }
 
     /// Starts a stopped node, armed if there is a case for it.
