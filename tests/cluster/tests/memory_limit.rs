@@ -147,8 +147,14 @@ async fn catching_up_on_large_values_stays_within_the_limit() {
     follower.terminate();
     for row in 0..LARGE_ROWS {
         let path = format!("/v1/kv/large/{row}");
-        let response = leader.client.request("PUT", &path, "v".repeat(LARGE_BYTES)).await;
-        assert_eq!(response.unwrap().status, 204);
+        // With one node down, a slow sync on either of the others makes a write time out.
+        until("a large write", WAIT_MAX, async || {
+            let response = leader.client.request("PUT", &path, "v".repeat(LARGE_BYTES)).await;
+            let response = response.map_err(|none| none.why)?;
+            assert!(matches!(response.status, 204 | 503 | 504), "{response:?}");
+            if response.status == 204 { Ok(()) } else { Err(response.text()) }
+        })
+        .await;
     }
     let from_leader = peak_bytes_while_catching_up(&cluster, follower).await;
 

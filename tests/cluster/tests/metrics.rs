@@ -91,9 +91,13 @@ async fn metrics_of_five_nodes_add_up_to_the_requests_sent() {
         assert_eq!(page.names, documented(), "{}", node.name);
         assert!(page.value("rdb_wal_fsync_duration_seconds_count") > 0.0);
         assert_eq!(page.all("rdb_cluster_nodes").sum::<f64>(), NODES as f64);
-        let entries = page.value("rdb_wal_batch_entries_sum");
+        // A node may apply an entry before its own log has synced it.
         let applied: f64 = page.all("rdb_raft_applied_index").sum();
-        assert!(entries >= applied, "{entries} entries are durable, {applied} applied");
+        until(&format!("{applied} durable entries on {}", node.name), SETTLE_MAX, async || {
+            let entries = scrape(node).await.value("rdb_wal_batch_entries_sum");
+            if entries >= applied { Ok(()) } else { Err(format!("{entries} are durable")) }
+        })
+        .await;
         assert_eq!(page.all("rdb_healthcheck").product::<f64>(), 1.0, "{:?}", page.samples);
         for role in ["https", "peer"] {
             let expiry =

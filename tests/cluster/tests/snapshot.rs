@@ -30,26 +30,30 @@ async fn a_follower_behind_the_purged_log_catches_up_by_snapshot() {
     others[0].ok(&ids).await;
     BULK.load(&others).await;
     others[0].ok(&Command::drop_collection("ids")).await;
+    cluster.wait_caught_up(READY_MAX).await;
     for gid in [1, 2] {
         let last = log_position(&cluster.nodes[away], gid, "last");
-        let leader = cluster.leader(gid).await;
-        // A snapshot from the start of the load would not allow a long enough purge.
-        request_snapshots(leader).await;
-        until(&format!("a purge of group {gid} beyond {last:?}"), READY_MAX, async || {
-            let purged = log_position(leader, gid, "purged");
-            if purged > last { Ok(()) } else { Err(format!("purged up to {purged:?}")) }
-        })
-        .await;
+        // Any of them may lead when the follower returns.
+        for node in cluster.voters(gid).await.into_iter().filter(|node| node.index != away) {
+            // A snapshot from the start of the load would not allow a long enough purge.
+            request_snapshots(node).await;
+            until(&format!("a purge of group {gid} beyond {last:?}"), READY_MAX, async || {
+                let purged = log_position(node, gid, "purged");
+                if purged > last { Ok(()) } else { Err(format!("purged up to {purged:?}")) }
+            })
+            .await;
+        }
     }
+    let leaders = [cluster.leader(1).await, cluster.leader(2).await];
     let away_node = cluster.node(away);
     let took = away_node.start_ready(READY_MAX).await;
     cluster.wait_caught_up(READY_MAX).await;
     eprintln!("ready after {took:?}");
-    for gid in [1, 2] {
+    for (gid, leader) in [1, 2].into_iter().zip(leaders) {
         assert!(!away_node.snapshots(gid).is_empty(), "it caught up without a snapshot of {gid}");
         let count = |what: &str| format!("rdb_snapshot_{what}_seconds_count{{group=\"{gid}\"}}");
         assert!(scrape(away_node).await.value(&count("install_duration")) >= 1.0);
-        let leader = scrape(cluster.leader(gid).await).await;
+        let leader = scrape(leader).await;
         assert!(leader.value(&count("build_duration")) >= 1.0);
         assert!(leader.value(&format!("rdb_snapshot_bytes{{group=\"{gid}\"}}")) > 0.0);
     }

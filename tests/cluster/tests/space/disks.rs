@@ -198,7 +198,10 @@ async fn a_disk_that_another_program_fills_allows_a_backup_and_recovers_when_it_
     // The node deletes its snapshot first, which would lift it above its floor again.
     disks[0].fill(24 * MIB);
     wait_for_second_copy(&node.client, false).await;
+    // Replacing the filler frees its space for a moment, in which a new snapshot could start.
+    node.pause();
     disks[0].fill(5 * MIB);
+    node.resume();
     node.wait_reason(&["this node waits for space"], WAIT_MAX).await;
     assert_eq!(node.client.page("/readyz?serving").await.unwrap().status, 200);
     assert_eq!(cluster.shell("rdbctl count rows").ok().trim(), ROWS.to_string());

@@ -28,7 +28,14 @@ async fn state_files_shrink_in_turn_and_keep_concurrent_writes() {
         let collection = if n < 4 { "kept" } else { "dropped" };
         write_eventually(client, &Command::put_key(collection, &n.to_string(), &value)).await;
     }
-    assert!(file_mib(cluster.leader(1).await) > 24);
+    // Rows reach the file only with a checkpoint.
+    for node in &cluster.nodes {
+        until(&format!("a large state file on {}", node.name), WAIT_MAX, async || {
+            let mib = file_mib(node);
+            if mib > 24 { Ok(()) } else { Err(format!("{mib} MiB")) }
+        })
+        .await;
+    }
     client.ok(&Command::drop_collection("dropped")).await;
 
     let appends = Cell::new(0);
