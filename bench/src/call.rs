@@ -1,11 +1,10 @@
-//! A minimal gRPC client for unary calls and streams of responses.
+//! A minimal gRPC client for unary calls.
 //!
 //! The clients share CPUs with the servers. A client library, with a queue and a task per call,
 //! uses as much CPU as rdb needs for a read, so this client does only what the protocol requires.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
-use h2::{RecvStream, SendStream};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, TE};
 use hyper::http::uri::{Authority, PathAndQuery, Scheme, Uri};
 use hyper::{HeaderMap, Request};
@@ -32,14 +31,6 @@ pub(crate) struct Response<A> {
     pub(crate) message: A,
 }
 
-/// The responses of a stream that ends only with an error. Dropping this cancels the call.
-pub(crate) struct Responses {
-    headers: HeaderMap,
-    body: RecvStream,
-    buffer: BytesMut,
-    _requests: SendStream<Bytes>,
-}
-
 impl GrpcConnection {
     pub(crate) fn to(server: Server) -> Self {
         Self { server, sender: Mutex::default() }
@@ -53,21 +44,6 @@ impl GrpcConnection {
     ) -> Result<Response<A>, String> {
         let sender = self.sender().await?;
         exchange(sender, path, self.server.bearer.as_deref(), message).await.map_err(failed)?
-    }
-
-    /// Opens a stream with one request. Unless that `is_last`, the sending side stays open.
-    pub(crate) async fn open(
-        &self,
-        path: &'static str,
-        message: &impl Message,
-        is_last: bool,
-    ) -> Result<Responses, String> {
-        let request = request(path, self.server.bearer.as_deref());
-        let sent = self.sender().await?.send_request(request, false);
-        let (response, mut requests) = sent.map_err(failed)?;
-        requests.send_data(framed(message), is_last).map_err(failed)?;
-        let (head, body) = response.await.map_err(failed)?.into_parts();
-        Ok(Responses { headers: head.headers, body, buffer: BytesMut::new(), _requests: requests })
     }
 
     async fn sender(&self) -> Result<SendRequest<Bytes>, String> {
@@ -91,31 +67,6 @@ impl GrpcConnection {
         // The task ends when the last sender is dropped. The senders report its errors.
         tokio::spawn(connection);
         Ok(shared.insert(sender).clone())
-    }
-}
-
-impl Responses {
-    /// Waits for the next message.
-    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<A, String> {
-        loop {
-            let length = self.buffer.get(1..PREFIX_BYTES).map(|mut it| it.get_u32() as usize);
-            if let Some(length) = length.filter(|it| PREFIX_BYTES + it <= self.buffer.len()) {
-                self.buffer.advance(PREFIX_BYTES);
-                return A::decode(self.buffer.split_to(length)).map_err(|error| error.to_string());
-            }
-            let Some(piece) = self.body.data().await.transpose().map_err(failed)? else {
-                let end = self.body.trailers().await.map_err(failed)?;
-                decode_response::<()>(self.headers.clone(), Bytes::new(), end.as_ref())?;
-                return Err("the stream has ended".to_owned());
-            };
-            self.body.flow_control().release_capacity(piece.len()).map_err(failed)?;
-            // With thousands of streams, a stream's own buffer is rarely in the CPU cache.
-            let length = piece.get(1..PREFIX_BYTES).map(|mut it| it.get_u32() as usize);
-            if self.buffer.is_empty() && length.is_some_and(|it| PREFIX_BYTES + it == piece.len()) {
-                return A::decode(piece.slice(PREFIX_BYTES..)).map_err(|error| error.to_string());
-            }
-            self.buffer.extend_from_slice(&piece);
-        }
     }
 }
 

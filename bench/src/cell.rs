@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use load::target::FailureOf;
 use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch, Workload};
 use tempfile::TempDir;
@@ -27,7 +27,7 @@ const QUICK_CLIENTS: u32 = 64;
 const STREAM_CLIENTS: u32 = 1_024;
 
 /// The protocol that clients use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     /// HTTPS and JSON, through a proxy.
     Https,

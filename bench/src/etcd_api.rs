@@ -3,13 +3,10 @@
 //! * [`compare`] measures rdb and etcd, and [`report`] prints the results.
 //! * [`large`] operates a store that exceeds its node's memory.
 //! * Both run the [`workloads`] of etcd's Go client on servers that [`member`] starts.
-//! * [`churn`] overwrites a small store for a long time, with values from [`noise`].
 
-mod churn;
 mod compare;
 mod large;
 mod member;
-mod noise;
 mod report;
 mod workloads;
 
@@ -24,8 +21,6 @@ pub(crate) enum EtcdApi {
     Compare(compare::EtcdCompare),
     /// Fill one node beyond its memory limit; then list, restart, back up, and add a node.
     Large(large::Large),
-    /// Overwrite a store under a small history limit, and check that disk usage stops growing.
-    Churn(churn::Churn),
 }
 
 impl EtcdApi {
@@ -33,7 +28,6 @@ impl EtcdApi {
         match self {
             Self::Compare(compare) => folder::with_logs(async |logs| compare.run(logs).await).await,
             Self::Large(large) => folder::with_logs(async |logs| large.run(logs).await).await,
-            Self::Churn(churn) => churn.run().await,
         }
     }
 }

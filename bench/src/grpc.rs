@@ -23,13 +23,10 @@ use crate::rdb_http::COLLECTION;
 use crate::server::Server;
 
 /// Connections to each node.
-pub(crate) const CONNECTIONS_PER_NODE: u32 = 8;
+const CONNECTIONS_PER_NODE: u32 = 8;
 
 /// The total number of client library streams.
 const STREAMS: usize = 8;
-
-/// The failure of a read that found no value, or that of another row.
-pub(crate) const WRONG_VALUE: &str = "wrong value";
 
 /// Connections that are handed out round-robin.
 #[derive(Debug)]
@@ -115,7 +112,7 @@ fn connections(server: &Server) -> Turns<Arc<GrpcConnection>> {
     )
 }
 
-pub(crate) fn port(base: &str) -> Result<u16, String> {
+fn port(base: &str) -> Result<u16, String> {
     let port = base.parse().ok().and_then(|base: Uri| base.port_u16());
     port.ok_or_else(|| format!("{base} has no port"))
 }
@@ -157,16 +154,10 @@ impl ToNode {
         }
     }
 
-    /// Sends the operation to the row's leader, or to the node `further` positions after it.
-    /// Returns the response headers.
-    pub(crate) async fn send(
-        &self,
-        operation: &Operation,
-        further: usize,
-    ) -> Result<HeaderMap, String> {
+    /// Sends the operation to the row's leader.
+    pub(crate) async fn send(&self, operation: &Operation) -> Result<(), String> {
         let (collection, key) = (COLLECTION.to_owned(), Bytes::from(operation.key()));
-        let leader = self.leaders.endpoint(&collection, &key).unwrap_or(0);
-        let node = (leader + further) % self.nodes.len().max(1);
+        let node = self.leaders.endpoint(&collection, &key).unwrap_or(0);
         let connection = self.nodes.get(node).ok_or("there is no such node")?;
         match operation.action {
             Action::Put => {
@@ -174,14 +165,13 @@ impl ToNode {
                 let put = kv::PutRequest { collection, key, value, ..Default::default() };
                 let response = connection.call::<kv::WriteResponse>("/rdb.v1.Kv/Put", &put).await?;
                 self.remember_leader(node, &response.headers);
-                Ok(response.headers)
+                Ok(())
             }
             Action::Get => {
                 let get = kv::GetRequest { collection, key, ..Default::default() };
                 let response = connection.call::<kv::GetResponse>("/rdb.v1.Kv/Get", &get).await?;
                 self.remember_leader(node, &response.headers);
                 checked(operation, response.message.row.map(|row| row.value))
-                    .map(|()| response.headers)
             }
             Action::Append | Action::Range => Err(not_compared()),
         }
@@ -192,7 +182,7 @@ impl Connection for ToNode {
     type Failure = String;
 
     async fn call(&mut self, operation: &Operation) -> Result<(), String> {
-        self.send(operation, 0).await.map(drop)
+        self.send(operation).await
     }
 }
 
@@ -240,7 +230,7 @@ fn checked(operation: &Operation, value: Option<Bytes>) -> Result<(), String> {
     let value = value.as_deref().map(str::from_utf8);
     match value {
         Some(Ok(value)) if operation.is_value(value) && !value.is_empty() => Ok(()),
-        _ => Err(WRONG_VALUE.to_owned()),
+        _ => Err("wrong value".to_owned()),
     }
 }
 

@@ -11,8 +11,10 @@ use clap::{Args, value_parser};
 use tests::{Cluster, process};
 use tokio::time::sleep;
 
-use crate::idle::SETTLE_TIME;
 use crate::{settings, table};
+
+/// The pause before a measurement. It is longer than the runtime keeps an idle thread.
+const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// The arguments of `bench idle-nodes`.
 #[derive(Debug, Args)]

@@ -11,12 +11,9 @@
 //! * [`capacity`] projects how capacity grows with the nodes.
 //! * Nodes have the default [`settings`]. A [`launcher`] changes their ports or their machines.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
-//! * [`alone`] measures one cluster as it grows, and [`backup`] a backup and its restore.
-//! * [`heal`] measures how soon a wiped node is back and [`grow`] how fast shards move; [`phases`]
-//!   reports the effect of either on clients.
-//! * [`idle`] measures the cost of an idle group, and [`idle_nodes`] that of an idle node.
-//! * [`scale`] measures watchers, leases, expiry and history. It calls [`three_nodes`] over a
-//!   [`pool`] of connections, and prints a Markdown [`table`].
+//! * [`backup`] measures a backup and its restore, and [`phases`] the effect on clients.
+//! * [`idle_nodes`] measures the cost of an idle node.
+//! * [`table`] prints results as Markdown.
 //! * [`etcd_api`] measures the etcd API and its [`disk_usage`], also within a [`cgroup`], and draws
 //!   the README's [`chart`].
 //!
@@ -29,7 +26,6 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod against;
-mod alone;
 mod backup;
 mod call;
 mod capacity;
@@ -43,27 +39,21 @@ mod etcd_api;
 mod etcd_proxy;
 mod fill;
 mod folder;
-mod grow;
 mod grpc;
-mod heal;
 mod https;
-mod idle;
 mod idle_nodes;
 mod latency;
 mod launcher;
 mod limits;
 mod memory;
 mod phases;
-mod pool;
 mod rdb;
 mod rdb_http;
 mod relay;
 mod row;
-mod scale;
 mod server;
 mod settings;
 mod table;
-mod three_nodes;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -71,7 +61,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use serde::Serialize;
 use tests::program;
 use tokio::runtime;
 
@@ -88,12 +77,6 @@ Examples:
   bench scale-out --nodes 3,9
   bench against /path/to/rdb --only https,grpc --clients 64,256 --rounds 20 --seconds 2
   bench against --other-set runtime.workers=1 --only grpc/get
-  bench alone --keys 1000,1000000 --value-bytes 100,10000
-  bench heal --keys 10000 --seconds 2
-  bench grow --rounds 3 --kill
-  bench grow --keys 10000 --shard-bytes 200000000
-  bench idle --groups 16 --seconds 30
-  bench scale watchers
   bench etcd compare --chart docs/speed.svg
   bench etcd compare --objects 1000000 --only count,first-page --rdb-alone
   bench etcd large --objects 200000 --memory-mib 512
@@ -122,21 +105,11 @@ enum Benchmark {
     ScaleOut(capacity::Capacity),
     /// Compare two rdb clusters that differ in build, settings, rows, groups, age or auth.
     Against(Against),
-    /// Measure one rdb cluster with more rows, other value sizes, a long run or a node failure.
-    Alone(alone::Alone),
     /// Measure a scheduled, encrypted backup under load, and its restore.
     Backup(backup::Backup),
-    /// Wipe a node under load, and measure its recovery and the effect on clients.
-    Heal(phases::Setup),
-    /// Add a group under load, and measure how fast shards move and how long calls wait.
-    Grow(grow::Grow),
-    /// Add groups without load, and measure what each costs a node.
-    Idle(idle::Idle),
     /// Measure what an idle node costs in clusters of different sizes.
     IdleNodes(idle_nodes::IdleNodes),
-    /// Measure watchers, leases, expiry or history, at a tenth of the size and at the full size.
-    Scale(scale::Scale),
-    /// Measure the etcd API: against etcd, with a large store, or under constant overwrites.
+    /// Measure the etcd API: against etcd, or with a large store.
     #[command(subcommand)]
     Etcd(etcd_api::EtcdApi),
     /// Run the echo server, which `compare` starts as a separate process.
@@ -186,13 +159,8 @@ fn main() -> ExitCode {
             Benchmark::Memory(memory) => Box::pin(memory.run()).await,
             Benchmark::ScaleOut(capacity) => Box::pin(capacity.run()).await,
             Benchmark::Against(against) => against.run().await,
-            Benchmark::Alone(alone) => alone.run().await,
             Benchmark::Backup(backup) => Box::pin(backup.run()).await,
-            Benchmark::Heal(setup) => heal::run(&setup).await,
-            Benchmark::Grow(grow) => grow.run().await,
-            Benchmark::Idle(idle) => idle.run().await,
             Benchmark::IdleNodes(idle) => Box::pin(idle.run()).await,
-            Benchmark::Scale(scale) => Box::pin(scale.run()).await,
             Benchmark::Etcd(etcd) => Box::pin(etcd.run()).await,
             Benchmark::Echo(args) => echo::serve(&args).await,
         }
@@ -219,7 +187,7 @@ impl Compare {
         }
         println!("{}", Row::table(&rows));
         println!("{}", limits::measure(time)?);
-        conclude(&rows, self.json.as_deref(), rows.iter().map(|row| row.errors).sum())
+        conclude(&rows, self.json.as_deref())
     }
 }
 
@@ -228,12 +196,12 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
 }
 
 /// Writes the results to the `json` file, if given. Returns an error if any call failed.
-fn conclude<R: Serialize>(rows: &[R], json: Option<&Path>, errors: u64) -> Result<(), String> {
+fn conclude(rows: &[Row], json: Option<&Path>) -> Result<(), String> {
     if let Some(path) = json {
         let text = serde_json::to_string_pretty(rows).map_err(|error| error.to_string())?;
         write(path, &text)?;
     }
-    match errors {
+    match rows.iter().map(|row| row.errors).sum::<u64>() {
         0 => Ok(()),
         errors => Err(format!("{errors} calls failed")),
     }

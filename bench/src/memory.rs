@@ -18,7 +18,6 @@ use crate::grpc::{Members, Nodes};
 use crate::row::median;
 use crate::settings;
 use crate::table::{self, mib};
-use crate::three_nodes::verify_calls;
 
 const CLIENTS: u32 = 256;
 
@@ -74,7 +73,9 @@ impl Memory {
         let plan = cell.plan(self.keys, self.value_bytes, Duration::from_secs(self.seconds));
         let plan = Plan { warmup: Duration::ZERO, ..plan };
         let ran = load::run(target, &plan, &Arc::default()).await?;
-        verify_calls(&ran)?;
+        if let Some(why) = &ran.tally.example {
+            return Err(format!("{} calls failed, the first with: {why}", ran.tally.failed()));
+        }
         let puts = u64::from(self.keys) + ran.tally.ok();
         report(&format!("{system}, overwritten"), pids, self.keys, puts).await
     }

@@ -1,65 +1,40 @@
-//! Measures throughput and latency before, during and after a cluster change.
+//! Measures throughput and latency before and during a change, such as a backup.
 //!
 //! Clients send puts and gets in equal parts over gRPC.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::cluster::{self, AdminOp, Overview};
-use clap::Args;
 use load::{Action, Connection, Mix, Pace, Plan, RunResult, Spread, Target, Watch, Workload};
-use tests::Cluster;
 use tokio::time::{sleep, timeout};
 
-use crate::fill::fill;
-use crate::grpc::Streams;
-use crate::rdb::FILLERS;
 use crate::row::share;
-use crate::settings;
 
 /// A phase that takes longer than this counts as stuck.
 const PHASE_MAX: Duration = Duration::from_secs(1800);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The size of the data set and the load.
-#[derive(Debug, Args)]
 pub(crate) struct Setup {
     /// Rows to write before the change.
-    #[arg(long, visible_alias = "rows", default_value_t = 1_000_000)]
     pub(crate) keys: u32,
     /// Bytes of each value.
-    #[arg(long, default_value_t = 100)]
     pub(crate) value_bytes: usize,
     /// Data groups.
-    #[arg(long, default_value_t = 2)]
     pub(crate) groups: u32,
     /// Clients, each with one call at a time.
-    #[arg(long, default_value_t = 64)]
     pub(crate) clients: u32,
-    /// Seconds to measure before the change, after a warmup of the same length.
-    #[arg(long, default_value_t = 10)]
+    /// Seconds to measure before the change.
     pub(crate) seconds: u64,
 }
 
 impl Setup {
-    /// Starts and fills a cluster. Returns it with the URLs of its nodes.
-    pub(crate) async fn start(&self) -> Result<(Cluster, Vec<String>), String> {
-        let options = settings::defaults().groups(self.groups).alone();
-        let cluster = Cluster::start_with(options).await;
-        let bases: Vec<_> = cluster.clients().iter().map(|it| it.base().to_owned()).collect();
-        fill(&Streams::at(&bases, &cluster.ca, None)?, 0..self.keys, self.value_bytes, FILLERS)
-            .await?;
-        eprintln!("bench: {} rows of {} bytes", self.keys, self.value_bytes);
-        Ok((cluster, bases))
-    }
-
-    /// The load of a phase in which nothing changes.
-    pub(crate) fn plan(&self) -> Plan {
-        let Self { keys, value_bytes, clients, seconds, .. } = *self;
+    /// The load of a phase, which runs until it is stopped.
+    fn plan(&self) -> Plan {
+        let Self { keys, value_bytes, clients, .. } = *self;
         let mix = Mix { main: Action::Put, other: Action::Get, other_percent: 50 };
         let workload = Workload { mix, keys, spread: Spread::Uniform, collections: 1, value_bytes };
-        let time = Duration::from_secs(seconds);
-        Plan { workload, clients, pace: Pace::at_once(), warmup: time, time }
+        Plan { workload, clients, pace: Pace::at_once(), warmup: Duration::ZERO, time: PHASE_MAX }
     }
 
     /// Keeps the load up until `change` is over.
@@ -68,7 +43,7 @@ impl Setup {
         nodes: &impl Target<Connection: Connection<Failure = String>>,
         change: impl Future<Output = Result<T, String>>,
     ) -> Result<(RunResult<String>, T), String> {
-        let plan = Plan { warmup: Duration::ZERO, time: PHASE_MAX, ..self.plan() };
+        let plan = self.plan();
         let watch = Arc::new(Watch::default());
         let (ran, changed) = tokio::join!(load::run(nodes, &plan, &watch), async {
             let changed = change.await;
@@ -87,22 +62,6 @@ pub(crate) async fn until(mut is_over: impl AsyncFnMut() -> bool) -> Result<(), 
         }
     });
     over.await.map_err(|_late| format!("the change did not finish within {PHASE_MAX:?}"))
-}
-
-/// Fetches the overview from one running node. Querying all would cost them CPU time.
-pub(crate) async fn overview(cluster: &Cluster) -> Option<Overview> {
-    cluster.running().next()?.client.overview().await.ok()
-}
-
-/// Submits an admin operation, and waits until it is complete and no shard moves.
-pub(crate) async fn execute(
-    cluster: &Cluster,
-    admin_op: &AdminOp,
-) -> Result<cluster::Plan, String> {
-    let plan = cluster.library().order(admin_op, false).await.map_err(|error| error.to_string())?;
-    let is_done = |it: Overview| it.has_done(admin_op, &plan) && it.transfers.is_empty();
-    until(async || overview(cluster).await.is_some_and(is_done)).await?;
-    Ok(plan)
 }
 
 /// Prints the phases with their ratios to the first. Returns an error if any call failed.

@@ -13,7 +13,7 @@ use crate::rdb_http::RdbHttp;
 use crate::row::Stats;
 
 /// The number of clients that write the initial rows.
-pub(crate) const FILLERS: u32 = 2_048;
+const FILLERS: u32 = 2_048;
 
 /// A running cluster and its clients. Dropping it stops the cluster.
 pub(crate) struct Rdb {

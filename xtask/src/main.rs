@@ -80,18 +80,10 @@ const USAGE: &str = "usage: cargo xtask <command>
          compare this rdb with another build, size or age, in alternating runs
   bench backup [--megabytes N]
          measure a scheduled backup, its effect on clients, and its restore
-  bench heal [--keys N]
-         measure how long a wiped node takes to recover, and the effect on clients
-  bench grow [--keys N] [--rounds N] [--kill]
-         measure how fast rows move to a new group, and the effect on clients
-  bench idle
-         measure the cost of idle groups
   bench idle-nodes [--nodes N,...]
          measure the cost of an idle node in clusters of different sizes
-  bench scale watchers|leases|lease-expiry|locks|expiry|history [--rounds N] [--set NAME=VALUE]
-         measure how the cost grows from a tenth of the size to the full size
-  bench etcd compare|large|churn
-         measure the etcd API: against etcd, with a large store, or under constant overwrites
+  bench etcd compare|large
+         measure the etcd API: against etcd, or with a large store
   fuzz [--seconds N] [NAME]
          fuzz every decoder, or those that match NAME, for N seconds each (default: 60)
   bugs [--only NAME] [--list] [--rotate N --turn T]

@@ -42,7 +42,7 @@ impl Bursts {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while ticks.tick().await < ends {
             let operations = Vec::from_iter((sent..sent + self.size).map(|n| self.operation(n)));
-            try_join_all(Vec::from_iter(operations.iter().map(|it| client.send(it, 0)))).await?;
+            try_join_all(Vec::from_iter(operations.iter().map(|it| client.send(it)))).await?;
             sent += self.size;
         }
         Ok(sent)

@@ -10,12 +10,11 @@ use clap::{Args, value_parser};
 use tests::process;
 use tokio::time::sleep;
 
-use super::member::{Member, bootstrap_rdb, supervise};
+use super::member::{Member, NODES, bootstrap_rdb, supervise};
 use super::report::{self, Measurement, SystemReport};
 use super::workloads::{Values, Workloads, parse_objects};
 use crate::row::median;
 use crate::table::mib;
-use crate::three_nodes::NODES;
 use crate::{chart, disk_usage, etcd, folder};
 
 /// This workload always runs, because it fills the store.

@@ -13,6 +13,9 @@ use tokio::time::sleep;
 use crate::disk_usage::DiskUsage;
 use crate::{etcd, settings};
 
+/// The number of rdb's nodes, and of etcd's members, in a comparison.
+pub(super) const NODES: u16 = 3;
+
 /// etcd's default of 2 GiB is too small for a million objects.
 const ETCD_QUOTA_BYTES: u64 = 32 << 30;
 
