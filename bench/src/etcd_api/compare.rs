@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
 use tests::process;
-use tokio::time::sleep;
 
-use super::member::{Member, NODES, bootstrap_rdb, supervise};
+use super::member::{Member, NODES, bootstrap_rdb, cpu_time, supervise, wait_idle};
 use super::report::{self, Measurement, SystemReport};
 use super::workloads::{Values, Workloads, parse_objects};
 use crate::row::median;
@@ -42,10 +41,6 @@ const WORKLOADS: [&str; 16] = [
 
 const START_MAX: Duration = Duration::from_secs(600);
 const WORKLOAD_MAX: Duration = Duration::from_secs(1_800);
-
-/// Background work has ended once all members together use less CPU time than this in a second.
-const IDLE_CPU_TIME: Duration = Duration::from_millis(150);
-const IDLE_WAIT_SECONDS_MAX: u32 = 120;
 
 /// The resolution of a process's CPU time.
 const CPU_TICK: Duration = Duration::from_millis(10);
@@ -157,22 +152,6 @@ impl EtcdCompare {
     fn includes(&self, workload: &str) -> bool {
         workload == CREATE || self.only.is_empty() || self.only.iter().any(|name| name == workload)
     }
-}
-
-fn cpu_time(members: &[Member]) -> Duration {
-    members.iter().filter_map(|member| process::cpu_time(member.pid()?)).sum()
-}
-
-async fn wait_idle(members: &[Member]) {
-    eprintln!("bench: waiting for background work to end");
-    for _ in 0..IDLE_WAIT_SECONDS_MAX {
-        let before = cpu_time(members);
-        sleep(Duration::from_secs(1)).await;
-        if cpu_time(members).saturating_sub(before) < IDLE_CPU_TIME {
-            return;
-        }
-    }
-    eprintln!("bench: the members are still busy after {IDLE_WAIT_SECONDS_MAX} s");
 }
 
 /// Adds what the store has cost so far. Each value is the median of the members.

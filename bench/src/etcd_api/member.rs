@@ -25,6 +25,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Background work has ended once all members together use less CPU time than this in a second.
+const IDLE_CPU_TIME: Duration = Duration::from_millis(150);
+const IDLE_WAIT_SECONDS_MAX: u32 = 120;
+
 /// A server's process. Dropping this kills it.
 pub(super) struct Member {
     name: String,
@@ -132,6 +136,24 @@ pub(super) async fn supervise<T>(
         member = exit => Err(format!("{} has exited", member.name)),
         () = sleep(limit) => Err(format!("timed out after {limit:?}")),
     }
+}
+
+/// The CPU time that the running members have used.
+pub(super) fn cpu_time(members: &[Member]) -> Duration {
+    members.iter().filter_map(|member| process::cpu_time(member.pid()?)).sum()
+}
+
+/// Waits until the members have ended their background work, or for two minutes.
+pub(super) async fn wait_idle(members: &[Member]) {
+    eprintln!("bench: waiting for background work to end");
+    for _ in 0..IDLE_WAIT_SECONDS_MAX {
+        let before = cpu_time(members);
+        sleep(Duration::from_secs(1)).await;
+        if cpu_time(members).saturating_sub(before) < IDLE_CPU_TIME {
+            return;
+        }
+    }
+    eprintln!("bench: the members are still busy after {IDLE_WAIT_SECONDS_MAX} s");
 }
 
 fn url(port: u16) -> String {
