@@ -5,24 +5,38 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tests::deadline::until;
 use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values, triple_of,
 };
 use tests::response::Triple;
-use tests::{Client, Cluster, Command, Effect, Options};
+use tests::{Client, Cluster, Command, Effect, Node, Options};
 
 /// Longer than a node's request timeout, but shorter than two of them.
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
 const READY_MAX: Duration = Duration::from_secs(60);
 
+/// Returns the term of group 1, if this node leads it.
+async fn term_as_leader(node: &Node) -> Result<u64, String> {
+    let status = node.status().await?;
+    let led = status.group(1).filter(|group| group.leader.as_ref() == Some(&node.name));
+    led.map(|group| group.term).ok_or_else(|| format!("{status:?}"))
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_read_of_a_leader_finds_what_it_just_wrote() {
     let cluster = Cluster::start_with(Options::default().groups(1)).await;
-    let leader = &cluster.leader(1).await.client;
     for number in 0..30 {
         let value = number.to_string();
-        leader.ok(&Command::put_key("rows", "key", &value)).await;
-        let found = leader.ok(&Command::get_key("rows", "key").stale()).await;
+        let found = until("a write and a read under one leader", READY_MAX, async || {
+            let leader = cluster.leader(1).await;
+            let term = term_as_leader(leader).await?;
+            leader.client.ok(&Command::put_key("rows", "key", &value)).await;
+            let found = leader.client.ok(&Command::get_key("rows", "key").stale()).await;
+            let later = term_as_leader(leader).await?;
+            if later == term { Ok(found) } else { Err(format!("term {term}, then {later}")) }
+        })
+        .await;
         assert_eq!(found.triple().value, value);
     }
 }

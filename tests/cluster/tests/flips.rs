@@ -5,6 +5,7 @@ use std::time::Duration;
 use tests::bulk::Bulk;
 use tests::damage::{flip, flip_page_numbers, group_of, positions};
 use tests::deadline::until;
+use tests::replicas::wait_for_checkpoints;
 use tests::scrape::scrape;
 use tests::{Cluster, Command, Options};
 
@@ -26,6 +27,7 @@ async fn a_node_with_a_damaged_page_starts_only_after_its_state_is_rebuilt() {
     BULK.load(&cluster.clients()).await;
     cluster.wait_caught_up(READY_MAX).await;
     let node = cluster.holder(&[1, 2]).await;
+    wait_for_checkpoints(node).await;
     let gid = group_of(node, &marker);
     let other = cluster.voters(gid).await.into_iter().find(|it| it.index != node.index).unwrap();
     until("a snapshot", READY_MAX, async || {

@@ -91,6 +91,15 @@ impl Fixture {
         .await;
     }
 
+    /// Waits until a node's log contains `text`.
+    async fn wait_for_log(&self, index: usize, text: &str) {
+        until(text, WAIT_MAX, async || {
+            let log = self.node(index).log();
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        })
+        .await;
+    }
+
     /// Stores a row that [`Mode::SmallOnly`] keeps from being copied, and returns its value.
     async fn put_large_row(&self) -> String {
         let value = hex::encode(Vec::from_iter((0..8 * LARGE_BYTES).map(|_| rand::random::<u8>())));
@@ -148,7 +157,7 @@ async fn signals_follow_a_node_that_the_others_cannot_connect_to() {
     fixture.wait_for_text(1, "/v1/health", "rdb_replica_0 is stalled in groups 0, 1").await;
     fixture.wait_for_text(0, "/metrics", r#"rdb_at_fault{stage="network"} 1"#).await;
     fixture.node(1).client.ok(&Command::put_key("rows", "k", "v")).await;
-    assert!(fixture.node(1).log().contains("rdb_replica_0 is stalled"));
+    fixture.wait_for_log(1, "rdb_replica_0 is stalled").await;
 
     fixture.relays[0].set(Mode::Open);
     fixture.assert_signals(0, "All is well").await;
@@ -280,5 +289,5 @@ async fn seed_that_does_not_resolve_is_named_in_the_log_the_probe_and_the_proble
     let error = format!("cannot resolve {address}");
     fixture.wait_for_text(0, "/readyz?verbose", &error).await;
     fixture.wait_for_text(0, "/v1/health", &format!("to rdb_replica_1 fail: {error}")).await;
-    assert!(fixture.node(0).log().contains(&error));
+    fixture.wait_for_log(0, &error).await;
 }

@@ -66,7 +66,9 @@ async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
     let options = options.set("raft.election_min", "4s").set("raft.election_max", "5s");
     let cluster = Cluster::start_with(options).await;
     let leader = cluster.leader(1).await;
-    let (node, copy) = (cluster.beside(leader), cluster.root().join("copy"));
+    // The meta group may have another leader. This node leads neither group.
+    let node = cluster.holder(&[0, 1]).await;
+    let copy = cluster.root().join("copy");
     leader.client.ok(&Command::put_key("rows", "k", "old")).await;
     cluster.wait_caught_up(PROGRESS_MAX).await;
     node.pause();

@@ -12,6 +12,7 @@ use serde_json::Value;
 use tests::binary::{inspect, inspect_json};
 use tests::bulk::Bulk;
 use tests::damage::{flip, group_of, positions};
+use tests::deadline::until_blocking;
 use tests::{Cluster, Command, Node, Options};
 
 use crate::backup::coordination::{Written, ok};
@@ -44,8 +45,14 @@ fn every_view(node: &Node, cluster: &Cluster) {
     }
     let log = shown(&node.data, &["log", "--group", "1"]);
     assert!(log.lines().count() > 5, "{log}");
-    let snapshots = json(&node.data, "snapshots").to_string();
-    for path in node.snapshots(1) {
+
+    // A running node may build and delete snapshots meanwhile.
+    let (files, snapshots) = until_blocking("unchanged snapshots", READY_MAX, || {
+        let files = node.snapshots(1);
+        let listed = json(&node.data, "snapshots").to_string();
+        if node.snapshots(1) == files { Ok((files, listed)) } else { Err(listed) }
+    });
+    for path in files {
         let name = path.file_name().unwrap().to_str().unwrap();
         assert!(snapshots.contains(name), "{name} in {snapshots}");
     }

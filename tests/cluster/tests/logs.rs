@@ -14,14 +14,14 @@ const EXIT_MAX: Duration = Duration::from_secs(60);
 const LEVEL: &str =
     "info,api=trace,server=trace,raft=trace,control=trace,state=trace,wal=trace,disk=trace";
 
-/// Parses each log line as JSON.
+/// Parses each complete log line as JSON. The node may still be writing the last one.
 fn lines(log: &str) -> Vec<Value> {
     let line = |line| {
         let parsed: Value = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
         assert!(parsed["timestamp"].is_string() && parsed["level"].is_string(), "{line}");
         parsed
     };
-    log.lines().map(line).collect()
+    log.split_inclusive('\n').filter(|text| text.ends_with('\n')).map(line).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
