@@ -2,11 +2,13 @@
 //!
 //! * [`compare`] measures rdb and etcd, and [`report`] prints the results.
 //! * [`large`] operates a store that exceeds its node's memory.
-//! * Both run the [`workloads`] of etcd's Go client on servers that [`member`] starts.
+//! * [`recovery`] compares how long rdb and etcd take to recover.
+//! * All run the [`workloads`] of etcd's Go client on servers that [`member`] starts.
 
 mod compare;
 mod large;
 mod member;
+mod recovery;
 mod report;
 mod workloads;
 
@@ -21,6 +23,8 @@ pub(crate) enum EtcdApi {
     Compare(compare::EtcdCompare),
     /// Fill one node beyond its memory limit; then list, restart, back up, and add a node.
     Large(large::Large),
+    /// Compare how long rdb and etcd take to restart, replace a member, back up and restore.
+    Recovery(recovery::Recovery),
 }
 
 impl EtcdApi {
@@ -28,6 +32,9 @@ impl EtcdApi {
         match self {
             Self::Compare(compare) => folder::with_logs(async |logs| compare.run(logs).await).await,
             Self::Large(large) => folder::with_logs(async |logs| large.run(logs).await).await,
+            Self::Recovery(recovery) => {
+                folder::with_logs(async |logs| recovery.run(logs).await).await
+            }
         }
     }
 }

@@ -80,9 +80,10 @@ Examples:
   bench etcd compare --chart docs/speed.svg
   bench etcd compare --objects 1000000 --only count,first-page --rdb-alone
   bench etcd large --objects 200000 --memory-mib 512
+  bench etcd recovery --rounds 3
 
 The benchmarks run the rdb in this program's folder, and etcd and haproxy from PATH.
-`etcd compare` and `etcd large` need Debian's golang-go and golang-etcd-server-dev.
+The `etcd` commands need Debian's golang-go and golang-etcd-server-dev.
 `bench COMMAND --help` lists the options of a command.";
 
 /// Compare rdb with etcd and with the machine's limits.
@@ -109,7 +110,7 @@ enum Benchmark {
     Backup(backup::Backup),
     /// Measure what an idle node costs in clusters of different sizes.
     IdleNodes(idle_nodes::IdleNodes),
-    /// Measure the etcd API: against etcd, or with a large store.
+    /// Measure the etcd API: its speed and recovery against etcd, or a large store.
     #[command(subcommand)]
     Etcd(etcd_api::EtcdApi),
     /// Run the echo server, which `compare` starts as a separate process.

@@ -82,8 +82,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          measure a scheduled backup, its effect on clients, and its restore
   bench idle-nodes [--nodes N,...]
          measure the cost of an idle node in clusters of different sizes
-  bench etcd compare|large
-         measure the etcd API: against etcd, or with a large store
+  bench etcd compare|large|recovery
+         measure the etcd API: its speed and recovery against etcd, or a large store
   fuzz [--seconds N] [NAME]
          fuzz every decoder, or those that match NAME, for N seconds each (default: 60)
   bugs [--only NAME] [--list] [--rotate N --turn T]

@@ -1,6 +1,6 @@
 //! Runs an rdb node or an etcd member that serves the etcd API without TLS.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use tests::{Cluster, Node, ports, shell};
 use tokio::time::sleep;
 
 use crate::disk_usage::DiskUsage;
+use crate::phases::until;
 use crate::{etcd, settings};
 
 /// The number of rdb's nodes, and of etcd's members, in a comparison.
@@ -32,8 +33,8 @@ const IDLE_WAIT_SECONDS_MAX: u32 = 120;
 /// A server's process. Dropping this kills it.
 pub(super) struct Member {
     name: String,
-    port: u16,
-    data: PathBuf,
+    pub(super) port: u16,
+    pub(super) data: PathBuf,
     measure_disk: fn(&Path) -> DiskUsage,
     command: Command,
     process: Option<Process>,
@@ -96,6 +97,30 @@ impl Member {
         drop(self.process.take());
         self.process = Some(Process::start(&mut self.command)?);
         Ok(())
+    }
+
+    /// Sends the process a signal, and waits for its end.
+    pub(super) async fn stop(&self, signal: Signal) -> Result<(), String> {
+        let pid = self.pid().ok_or_else(|| format!("{} has exited", self.name))?;
+        process::signal(pid, signal);
+        until(async || self.pid().is_none()).await
+    }
+
+    /// Kills the process, and deletes its data directory.
+    pub(super) fn wipe(&mut self) -> Result<(), String> {
+        drop(self.process.take());
+        fs::remove_dir_all(&self.data).map_err(|error| format!("{}: {error}", self.data.display()))
+    }
+
+    /// The argument that follows this flag on the command line.
+    pub(super) fn flag(&self, name: &str) -> Result<&str, String> {
+        let value = self.command.get_args().skip_while(|word| *word != name).nth(1);
+        value.and_then(|value| value.to_str()).ok_or_else(|| format!("{} has no {name}", self.name))
+    }
+
+    /// Adds a flag to the command line of later starts.
+    pub(super) fn add_flag(&mut self, flag: &str) {
+        self.command.arg(flag);
     }
 
     /// Waits, without a time limit, until the member serves a linearizable read.
