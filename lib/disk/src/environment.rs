@@ -111,7 +111,7 @@ impl Environment {
         Ok(environment)
     }
 
-    /// Opens an environment whose pages the caller has just checked.
+    /// Opens an environment whose pages the caller knows to be checked.
     ///
     /// The environment is never opened with `WRITEMAP`, so that a stray write to memory cannot
     /// reach the file.

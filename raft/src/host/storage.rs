@@ -86,6 +86,8 @@ pub struct StorageOptions {
     pub on_disk_floor: OnDiskFloor,
     /// Whether the node replaces a log, a state or a snapshot by itself.
     pub auto_repair: bool,
+    /// Whether a start verifies all data even after a clean stop.
+    pub always_verify: bool,
     /// The period within which all data on disk is read and verified again.
     pub scrub_window: Duration,
 }

@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::GroupId;
 use disk::Fault;
@@ -22,6 +23,7 @@ pub(crate) struct Faults {
     options: StorageOptions,
     clock: Arc<dyn Clock>,
     on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
+    has_failed: AtomicBool,
     pub(crate) repairs: Repairs,
 }
 
@@ -32,6 +34,7 @@ impl Faults {
             options: options.storage,
             clock: Arc::clone(&world.clock),
             on_fatal: Arc::clone(&world.on_fatal),
+            has_failed: AtomicBool::new(false),
             repairs: Repairs::load(&options.data)?,
         }))
     }
@@ -58,6 +61,7 @@ impl Faults {
 
     /// Returns how the process ends after this fault. Blocks to record damage.
     pub(crate) fn fatal_of(&self, fault: &Fault) -> Fatal {
+        self.has_failed.store(true, Ordering::SeqCst);
         if fault.is_disk_full() && self.options.on_disk_floor == OnDiskFloor::Wait {
             return Fatal::Restart(fault.to_string());
         }
@@ -68,6 +72,11 @@ impl Faults {
             Ok(()) => Fatal::Restart(fault.without_advice()),
             Err(why) => Fatal::Fault(why),
         }
+    }
+
+    /// Whether this process has had a fault. It may still be stopped before that ends it.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::SeqCst)
     }
 
     /// Returns the part that has failed a check, if this node repairs such damage.

@@ -3,6 +3,7 @@
 //! The [`supervisor`](crate::supervisor) starts and stops those tasks.
 
 pub mod claim;
+pub(crate) mod clean_stop;
 mod etcd_stores;
 mod faults;
 mod foreign;
@@ -17,7 +18,7 @@ mod stalls;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -38,6 +39,7 @@ use disk::{DirectoryLock, Fault};
 use state::MetaView;
 
 use self::claim::{Claim, StartError};
+use self::clean_stop::CleanStop;
 use self::faults::Faults;
 use self::foreign::ForeignNodes;
 use self::snapshot_requests::SnapshotRequests;
@@ -85,6 +87,10 @@ pub struct Node {
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
+    /// The record of the last stop, if that was clean.
+    pub(crate) clean_stop: Option<CleanStop>,
+    /// The wall time at which the last complete check of the open data began.
+    pub(crate) checked_ms: AtomicU64,
     /// Finds the group that a message is for.
     pub groups: Arc<GroupRegistry>,
     pub(crate) reason: watch::Sender<String>,
@@ -113,7 +119,7 @@ pub struct Node {
 impl Node {
     /// Creates a node on its claimed directory. Starts no tasks.
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
-        let Claim { options, identity, generations, former_cluster, lock } = claim;
+        let Claim { options, identity, generations, former_cluster, clean_stop, lock } = claim;
         let data = options.data.clone();
         let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
@@ -136,6 +142,8 @@ impl Node {
             slow_at: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
+            clean_stop,
+            checked_ms: AtomicU64::new(0),
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
             behind: Mutex::default(),

@@ -1,20 +1,20 @@
 //! Verifies stored data in the background, to find damage that no read would notice.
 //!
 //! One task per node rereads everything in a loop: the log, then each group's state and snapshots.
-//! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over half of the scrub
-//! window, so that a pass finishes within the window even if the data grows. Damage is a storage
-//! fault, which [`faults`](super::faults) handles.
+//! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over a part of the
+//! scrub window. Damage is a storage fault, which [`faults`](super::faults) handles.
 //!
 //! # Invariants
 //!
-//! * S1: a node's data is read and verified when it is opened, and again within each window while
-//!   the node runs.
+//! * S1: all data that a node serves was verified within the window: when it was opened, by a
+//!   pass, or before a [clean stop](super::clean_stop).
 //!
 //! # Limits
 //!
 //! One step runs at a time, on the blocking pool.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use disk::blocking;
@@ -22,6 +22,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::group::view::Cluster;
 use crate::node::Node;
+
+/// The last complete pass began up to two passes ago. With this many in a window, that is always
+/// recent enough for a clean restart.
+const PASSES_PER_WINDOW: u32 = 5;
 
 /// The minimum pause between two steps, however short the window is.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -33,7 +37,10 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
         let (started, before) = (Instant::now(), node.scrubbed.lock().rows);
+        let started_ms = node.wall_ms();
         let Some(()) = pass(&node, &cluster, &wal).await else { return };
+
+        node.checked_ms.store(started_ms, Ordering::Relaxed);
         let mut metrics = node.scrubbed.lock();
         metrics.last_pass_ms = Some(node.wall_ms());
         metrics.passes += 1;
@@ -86,10 +93,10 @@ async fn steps(cluster: &Cluster, wal: &wal::Wal) -> Option<u64> {
     }
 }
 
-/// Returns the pause between steps that makes `steps` of them take half of the window.
+/// Returns the pause between steps that makes `steps` of them take one pass's share of the window.
 fn pace(window: Duration, steps: u64) -> Duration {
     let steps = u32::try_from(steps.max(1)).unwrap_or(u32::MAX);
-    (window / 2 / steps).max(PAUSE_MIN)
+    (window / PASSES_PER_WINDOW / steps).max(PAUSE_MIN)
 }
 
 #[cfg(test)]
@@ -97,13 +104,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_steps_of_a_pass_fill_half_of_the_window() {
+    fn two_passes_fill_most_of_half_of_the_window() {
         let day = Duration::from_secs(86_400);
         for steps in [1, 7, 1_100, 50_000] {
-            let spent = pace(day, steps) * u32::try_from(steps).unwrap();
-            assert!(spent <= day / 2 && spent > day / 3, "{steps}: {spent:?}");
+            let spent = 2 * pace(day, steps) * u32::try_from(steps).unwrap();
+            assert!(spent < day / 2 && spent > day / 3, "{steps}: {spent:?}");
         }
         assert_eq!(pace(Duration::from_millis(5), 1_000), PAUSE_MIN);
-        assert_eq!(pace(day, 0), day / 2);
+        assert_eq!(pace(day, 0), day / 5);
     }
 }

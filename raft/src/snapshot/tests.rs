@@ -160,6 +160,7 @@ const STORAGE: StorageOptions = StorageOptions {
     disk_floor_bytes: 0,
     on_disk_floor: crate::OnDiskFloor::Wait,
     auto_repair: true,
+    always_verify: false,
     scrub_window: Duration::from_secs(1),
 };
 

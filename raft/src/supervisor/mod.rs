@@ -9,6 +9,7 @@ mod network;
 pub mod opening;
 mod services;
 mod shrinker;
+mod verification;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,10 +71,15 @@ impl Node {
         self.stop.cancel();
         self.groups.0.store(None);
         self.tasks.close();
-        if let Some(opened) = self.opened.get() {
-            opened.close().await;
-        }
+        let closed = match self.opened.get() {
+            Some(opened) => opened.close().await,
+            None => None,
+        };
         self.tasks.wait().await;
+
+        if let Some(groups) = closed {
+            verification::record_stop(self, groups).await;
+        }
     }
 
     /// Runs a task until the node stops.

@@ -3,12 +3,14 @@
 //! The log is opened first, then each group's state, and then openraft is started on both. If they
 //! do not match, the node fails with advice for the operator before it casts any vote.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use failpoints::CrashPoint;
+use futures::FutureExt;
 use openraft::{Config, Raft, SnapshotPolicy};
 
 use api::limits::{APPEND_ENTRIES_MAX, GROUPS_MAX};
@@ -16,7 +18,7 @@ use api::topology::{GroupState, Phase, Topology};
 use api::{ClusterId, GroupId, NodeId};
 use disk::Fault;
 
-use super::first_membership;
+use super::{first_membership, verification};
 use crate::consensus::codec::Codec;
 use crate::consensus::handle::Handle;
 use crate::consensus::{Types, storage};
@@ -109,6 +111,8 @@ impl Node {
         let map_bytes = maps::opened_bytes(bound, environments, addresses);
         // Groups that are added later share a quarter of the address space.
         let later = (topology.last_group(), maps::opened_bytes(bound, 2 * GROUPS_MAX, addresses));
+        let verified = verification::verified_groups(self).await;
+        let open = |gid| self.open_replica(gid, verified.contains(&gid)).boxed();
         let wal = self.open_log(adopted, map_bytes).await?;
         if self.faults.repairs.is_pending(Part::Log) {
             self.verify_logs(&wal).await?;
@@ -116,7 +120,7 @@ impl Node {
         self.opened.get_or_init(|| Opened { cluster: Arc::clone(cluster), wal, map_bytes, later });
 
         // Everything else needs the meta group, so the node waits for its repair.
-        match self.open_group(GroupId::META).await {
+        match open(GroupId::META).await {
             Err(error) if error.is_repairing() => self.open_group(GroupId::META).await?,
             opened => opened?,
         };
@@ -130,7 +134,7 @@ impl Node {
         // The replica reconciler opens new and damaged replicas. A joining node waits for new ones.
         for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
         {
-            match self.open_group(gid).await {
+            match open(gid).await {
                 Err(error) if error.is_repairing() => continue,
                 opened => opened?.set_caught_up(),
             }
@@ -186,10 +190,10 @@ impl Node {
     /// If the node has not opened its log yet.
     pub fn open_group(&self, gid: GroupId) -> BoxFuture<'_, Result<Arc<Group>, OpenError>> {
         // With the box, the caller's crate does not compile openraft's core again.
-        Box::pin(self.open_replica(gid))
+        Box::pin(self.open_replica(gid, false))
     }
 
-    async fn open_replica(&self, gid: GroupId) -> Result<Arc<Group>, OpenError> {
+    async fn open_replica(&self, gid: GroupId, is_verified: bool) -> Result<Arc<Group>, OpenError> {
         let Opened { cluster, wal, map_bytes, later } = self.opened.get().expect("the log is open");
         if let Ok(group) = cluster.group(gid) {
             return Ok(group);
@@ -201,6 +205,7 @@ impl Node {
         let incarnation = self.registry.identity().incarnation;
         let options = state::OpenOptions {
             map_bytes: if gid > later.0 { later.1 } else { *map_bytes },
+            is_verified,
             disk_limits: self.options.storage.disk_limits(),
             driver: disk.state_driver(),
             flush: disk.flush(),
@@ -359,13 +364,19 @@ impl Node {
 }
 
 impl Opened {
-    /// Closes the groups, then the log.
-    pub(super) async fn close(&self) {
-        futures::future::join_all(self.cluster.view().groups.values().map(close)).await;
+    /// Closes the groups, then the log. Returns the groups if all closed without a fault.
+    pub(super) async fn close(&self) -> Option<BTreeSet<GroupId>> {
+        let view = self.cluster.view();
+        let are_clean = futures::future::join_all(view.groups.values().map(close)).await;
+        let gids = view.groups.keys().copied().collect();
+        drop(view);
+
         let wal = self.wal.clone();
         if let Err(stop) = blocking(move || wal.close()).await {
             tracing::error!(%stop, "log was not closed cleanly");
+            return None;
         }
+        (!are_clean.contains(&false)).then_some(gids)
     }
 }
 
@@ -377,12 +388,12 @@ fn awaits_first_replicas(topology: &Topology, node: NodeId) -> bool {
     replicas.any(|(_, replica)| Some(replica.id) == registered_at && replica.phase < Phase::Ready)
 }
 
-async fn close(group: &Arc<Group>) {
+/// Closes a group, and returns whether its state had no fault.
+async fn close(group: &Arc<Group>) -> bool {
     group.handle.shutdown().await;
     let store = group.store.clone();
-    if let Err(fault) = blocking(move || store.close()).await {
-        tracing::error!(%fault, "state was not closed cleanly");
-    }
+    let closed = blocking(move || store.close()).await;
+    closed.inspect_err(|fault| tracing::error!(%fault, "state was not closed cleanly")).is_ok()
 }
 
 /// Builds openraft's configuration for one group.

@@ -32,7 +32,7 @@ pub(super) struct Opened {
 }
 
 /// Opens a group's directory. Discards an environment that may be torn, installs the newest
-/// snapshot that is ahead of what remains, and verifies all data before any of it is served.
+/// snapshot that is ahead of what remains, and verifies all data unless the caller vouches for it.
 pub(super) fn open(
     folder: &Folder,
     options: &OpenOptions,
@@ -61,7 +61,9 @@ pub(super) fn open(
     recovery::check(options.group, applied, options.log.purged(), applied)?;
     let txn = RoTxn::begin(&environment)?;
     let rows = RowTable::load(&tables, &txn)?;
-    View::new(txn, rows.frozen()).expect_sound()?;
+    if !options.is_verified {
+        View::new(txn, rows.frozen()).expect_sound()?;
+    }
     Ok(Opened { snapshots, environment, rows, position })
 }
 
@@ -118,7 +120,8 @@ fn open_environment(
     options: &OpenOptions,
 ) -> Result<(Environment, Arc<Tables>, AppliedPosition), OpenError> {
     let path = folder.path();
-    let environment = Environment::open(path, &environment_options(options))?;
+    let open = if options.is_verified { Environment::open_checked } else { Environment::open };
+    let environment = open(path, &environment_options(options))?;
     let tables = Tables::create(&environment)?;
 
     let mut txn = RwTxn::direct(&environment)?;

@@ -75,6 +75,8 @@ pub struct OpenOptions {
     pub boot_id: String,
     /// The size of the environment's memory map. A larger map is used if the file nearly fills it.
     pub map_bytes: usize,
+    /// Whether the state was verified recently and is unchanged, so that opening it reads little.
+    pub is_verified: bool,
     /// The largest unpacked size accepted for a peer's snapshot.
     pub snapshot_raw_bytes_max: u64,
     /// The free disk space that copies of the state respect.
@@ -108,6 +110,7 @@ impl OpenOptions {
             incarnation,
             boot_id,
             map_bytes: MAP_BYTES_DEFAULT,
+            is_verified: false,
             snapshot_raw_bytes_max: SNAPSHOT_RAW_BYTES_MAX,
             disk_limits: DiskLimits::default(),
             drain_timeout: DRAIN_TIMEOUT_DEFAULT,

@@ -354,6 +354,8 @@ impl SimNode {
                 disk_floor_bytes: settings.disk_floor_bytes,
                 on_disk_floor: raft::OnDiskFloor::Wait,
                 auto_repair: true,
+                // The record of a clean stop depends on the real clock.
+                always_verify: true,
                 scrub_window: SCRUB_WINDOW,
             },
         }

@@ -373,6 +373,7 @@ fn storage(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
             Some("exit") => raft::OnDiskFloor::Exit,
             _ => raft::OnDiskFloor::Wait,
         },
+        always_verify: check.is_on(&setting::STORAGE_ALWAYS_VERIFY),
         auto_repair: check.is_on(&setting::STORAGE_AUTO_REPAIR),
         scrub_window,
     };

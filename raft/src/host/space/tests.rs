@@ -18,6 +18,7 @@ const OPTIONS: StorageOptions = StorageOptions {
     disk_floor_bytes: 100 * MIB,
     on_disk_floor: OnDiskFloor::Wait,
     auto_repair: true,
+    always_verify: false,
     scrub_window: Duration::ZERO,
 };
 

@@ -1,0 +1,57 @@
+//! Decides which states a start verifies, and records a stop after which the next one need not.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use api::GroupId;
+
+use crate::host::storage::blocking;
+use crate::node::Node;
+use crate::node::clean_stop::CleanStop;
+
+/// Returns the groups whose states are still verified. Call this before any file is opened.
+pub(super) async fn verified_groups(node: &Node) -> BTreeSet<GroupId> {
+    match usable_record(node).await {
+        Ok(record) => {
+            tracing::info!("the last stop was clean; verifying the states in the background");
+            node.checked_ms.store(record.checked_ms, Ordering::Relaxed);
+            record.groups
+        }
+        Err(why) => {
+            tracing::info!(why, "verifying all data");
+            node.checked_ms.store(node.wall_ms(), Ordering::Relaxed);
+            BTreeSet::new()
+        }
+    }
+}
+
+async fn usable_record(node: &Node) -> Result<CleanStop, &'static str> {
+    if node.options.storage.always_verify {
+        return Err("storage.always_verify is set");
+    }
+    let record = node.clean_stop.clone().ok_or("no clean stop is recorded")?;
+
+    let data = node.options.data.clone();
+    let boot_id = node.machine.clone();
+    let now_ms = node.wall_ms();
+    let window = node.options.storage.scrub_window;
+    blocking(move || {
+        record.reason_to_verify(&data, &boot_id, now_ms, window).map_or(Ok(record), Err)
+    })
+    .await
+}
+
+/// Records that the log and these groups were closed cleanly.
+pub(super) async fn record_stop(node: &Node, groups: BTreeSet<GroupId>) {
+    if node.options.storage.always_verify || node.faults.has_failed() {
+        return;
+    }
+
+    let data = node.options.data.clone();
+    let boot_id = node.machine.clone();
+    let checked_ms = node.checked_ms.load(Ordering::Relaxed);
+    let written = blocking(move || CleanStop::write(&data, boot_id, checked_ms, groups)).await;
+    if let Err(fault) = written {
+        tracing::warn!(%fault, "cannot record the clean stop; the next start verifies all data");
+    }
+}
