@@ -8,7 +8,7 @@ use api::backup::{Extension, Manifest};
 use api::moves::Part;
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use crate::tally::Tally;
 use crate::{Error, MAGIC, Summary, damaged};
@@ -30,7 +30,7 @@ pub struct Reader<R> {
 
 struct Stream<R> {
     packed: GzDecoder<R>,
-    hash: Sha256,
+    hash: digest::Context,
 }
 
 /// Reads and verifies a whole backup, calling `progress` with the number of rows read so far.
@@ -50,7 +50,8 @@ impl<R: BufRead> Reader<R> {
             return Err(identify(start));
         }
 
-        let mut stream = Stream { packed: GzDecoder::new(from), hash: Sha256::new() };
+        let mut stream =
+            Stream { packed: GzDecoder::new(from), hash: digest::Context::new(&SHA256) };
         for expected in MAGIC {
             let mut start = stream.array::<1>()?.to_vec();
             if start != [*expected] {
@@ -81,8 +82,8 @@ impl<R: BufRead> Reader<R> {
         if !encoded.is_empty() {
             return self.tally.take(encoded).map(Some);
         }
-        let hash: [u8; 32] = self.stream.hash.clone().finalize().into();
-        if self.stream.array()? != hash {
+        let hash = self.stream.hash.clone().finish();
+        if self.stream.array::<32>()? != hash.as_ref() {
             return Err(damaged("SHA-256 checksum mismatch"));
         }
         let packed = &mut self.stream.packed;
@@ -99,7 +100,7 @@ impl<R: BufRead> Stream<R> {
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut bytes = [0; N];
         self.packed.read_exact(&mut bytes).map_err(unreadable)?;
-        self.hash.update(bytes);
+        self.hash.update(&bytes);
         Ok(bytes)
     }
 

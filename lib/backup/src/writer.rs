@@ -1,22 +1,26 @@
 //! Writes a backup from a manifest and frames, applying the same checks as the reader.
 
 use std::io::Write;
+use std::thread;
 
 use api::backup::{Extension, LAST_FRAME, Manifest};
 use api::codec::Reader;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use crate::tally::Tally;
 use crate::{Error, MAGIC, Summary, damaged};
+
+/// A frame of this size is hashed on another thread while it is compressed.
+const THREAD_BYTES_MIN: usize = 256 << 10;
 
 /// A streaming writer of a backup file. Readers reject the file as truncated unless
 /// [`Writer::finish`] was called.
 pub struct Writer<W: Write> {
     packed: GzEncoder<W>,
-    hash: Sha256,
+    hash: digest::Context,
     tally: Tally,
 }
 
@@ -25,7 +29,7 @@ impl<W: Write> Writer<W> {
     pub fn begin(to: W, manifest: &Manifest, extension: Option<&Extension>) -> Result<Self, Error> {
         let packed = GzEncoder::new(to, Compression::fast());
         let tally = Tally::new(manifest, extension)?;
-        let mut writer = Self { packed, hash: Sha256::new(), tally };
+        let mut writer = Self { packed, hash: digest::Context::new(&SHA256), tally };
         writer.write(MAGIC)?;
         writer.write(&[writer.tally.summary.format])?;
         writer.frame(&serde_json::to_vec(manifest).map_err(damaged)?)?;
@@ -58,7 +62,7 @@ impl<W: Write> Writer<W> {
     pub fn finish(mut self) -> Result<Summary, Error> {
         let summary = self.tally.finish()?;
         self.write(&LAST_FRAME)?;
-        self.packed.write_all(&self.hash.finalize()).map_err(Error::Io)?;
+        self.packed.write_all(self.hash.finish().as_ref()).map_err(Error::Io)?;
         self.packed.finish().and_then(|mut to| to.flush()).map_err(Error::Io)?;
         Ok(summary)
     }
@@ -69,7 +73,17 @@ impl<W: Write> Writer<W> {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.hash.update(bytes);
-        self.packed.write_all(bytes).map_err(Error::Io)
+        let Self { packed, hash, .. } = self;
+        if bytes.len() < THREAD_BYTES_MIN {
+            hash.update(bytes);
+            return packed.write_all(bytes).map_err(Error::Io);
+        }
+        let written = thread::scope(|scope| {
+            thread::Builder::new()
+                .name("backup-hash".to_owned())
+                .spawn_scoped(scope, || hash.update(bytes))?;
+            packed.write_all(bytes)
+        });
+        written.map_err(Error::Io)
     }
 }

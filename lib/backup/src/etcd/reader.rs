@@ -10,7 +10,7 @@ use api::wire::etcd::KeyValue;
 use bbolt::Entry;
 use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use super::{COMPACTIONS, KEYS, LEASES, LeaseRecord, META, decode_revision};
 
@@ -199,7 +199,7 @@ impl Replay {
 /// Checks that the first `length` bytes are followed by their SHA-256.
 fn verify_digest(file: &mut (impl Read + Seek), length: u64) -> Result<(), SnapshotError> {
     file.rewind()?;
-    let mut hasher = Sha256::new();
+    let mut hasher = digest::Context::new(&SHA256);
     let mut buffer = vec![0; 64 << 10];
     let mut contents = file.take(length);
     while let read @ 1.. = contents.read(&mut buffer)? {
@@ -207,7 +207,7 @@ fn verify_digest(file: &mut (impl Read + Seek), length: u64) -> Result<(), Snaps
     }
     let mut digest = Vec::new();
     file.take(DIGEST_BYTES).read_to_end(&mut digest)?;
-    if digest != hasher.finalize().as_slice() {
+    if digest != hasher.finish().as_ref() {
         return Err(damaged("its SHA-256 does not match its contents"));
     }
     Ok(())

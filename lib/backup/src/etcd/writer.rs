@@ -6,7 +6,7 @@ use api::wire::etcd::KeyValue;
 use bbolt::BucketSize;
 use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 use super::{COMPACTIONS, KEYS, LEASES, LeaseRecord, META, REVISION_BYTES, encode_revision};
 
@@ -37,7 +37,7 @@ pub struct SnapshotWriter {
     rows_in_revision: u64,
     taken_bytes: u64,
     /// `None` once the digest was taken.
-    hasher: Option<Sha256>,
+    hasher: Option<digest::Context>,
 }
 
 impl SnapshotWriter {
@@ -52,7 +52,7 @@ impl SnapshotWriter {
         ]);
         let mut file = bbolt::Writer::new(PAGE_BYTES, &buckets);
         FIRST_BUCKETS.iter().for_each(|name| file.end_bucket(name.as_bytes()));
-        let hasher = Some(Sha256::new());
+        let hasher = Some(digest::Context::new(&SHA256));
         Self { file, revision, row_revision: 0, rows_in_revision: 0, taken_bytes: 0, hasher }
     }
 
@@ -98,7 +98,7 @@ impl SnapshotWriter {
     /// Returns the next piece of the snapshot, if one is ready. The last piece is the SHA-256.
     pub fn next_blob(&mut self) -> Option<Bytes> {
         if self.taken_bytes == self.file_bytes() {
-            return Some(Bytes::copy_from_slice(&self.hasher.take()?.finalize()));
+            return Some(Bytes::copy_from_slice(self.hasher.take()?.finish().as_ref()));
         }
         let blob = self.file.take(BLOB_BYTES);
         self.hasher.as_mut()?.update(&blob);
