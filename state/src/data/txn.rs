@@ -56,6 +56,8 @@ pub(crate) struct Planner<'t> {
     edits: Vec<(Change, u16)>,
     next_operation: u16,
     bindings: Bindings,
+    /// The last key that was looked up, with its row. Most transactions write what they compare.
+    last_lookup: Option<(Bytes, Option<Row<'t>>)>,
     /// The rows that were compared or will change, and their size.
     rows: u64,
     bytes: u64,
@@ -99,6 +101,7 @@ impl<'t> Planner<'t> {
             edits: Vec::new(),
             next_operation: 0,
             bindings: Bindings::default(),
+            last_lookup: None,
             rows: 0,
             bytes: 0,
         }
@@ -128,6 +131,15 @@ impl<'t> Planner<'t> {
     }
 
     fn holds(&mut self, compare: &Compare) -> Result<bool, Stop> {
+        // A lookup is cheaper than a range, but only a range can be interrupted.
+        if let Some(key) = compare.range.as_key().filter(|_| self.reader.interrupt.is_none()) {
+            let row = self.look_up(key)?;
+            if let Some(row) = &row {
+                self.charge(row.counted_bytes(key))?;
+            }
+            return Ok(holds_for(compare, row.as_ref()));
+        }
+
         let mut is_empty = true;
         for found in self.reader.user_rows(&compare.range)? {
             let (key, row) = found?;
@@ -138,6 +150,15 @@ impl<'t> Planner<'t> {
             is_empty = false;
         }
         Ok(!is_empty || holds_for(compare, None))
+    }
+
+    fn look_up(&mut self, key: &Bytes) -> Result<Option<Row<'t>>, Fault> {
+        if let Some((_, row)) = self.last_lookup.as_ref().filter(|(last, _)| last == key) {
+            return Ok(*row);
+        }
+        let row = self.reader.get(RowKind::User, key)?;
+        self.last_lookup = Some((key.clone(), row));
+        Ok(row)
     }
 
     fn check_revision(&self, read: &RangeRead) -> Result<(), Stop> {
@@ -153,7 +174,7 @@ impl<'t> Planner<'t> {
 
     fn write(&mut self, operation: &Operation, lifetime: Lifetime, keep: Keep) -> Result<(), Stop> {
         let key = operation.key();
-        let present = self.reader.get(RowKind::User, key)?;
+        let present = self.look_up(key)?;
         let mut new =
             match (write::plan(operation, lifetime, present.as_ref(), self.now_ms), operation) {
                 ((Some(Edit::Put(new)), ..), _) => new,
