@@ -51,6 +51,9 @@ impl Mutation<'_, '_> {
         keys: impl IntoIterator<Item = &'k [u8]>,
     ) -> Result<bool, Fault> {
         let (reader, now_ms, mut bytes) = (self.reader(), self.now_ms, 0);
+        if !reader.rows.summary.may_have_expiries(reader.partition) {
+            return Ok(true);
+        }
         let Some((earliest, _)) = reader.first(RowKind::Expiry, b"")? else { return Ok(true) };
         if reader.split_number(earliest)?.0 > now_ms {
             return Ok(true);

@@ -119,6 +119,12 @@ impl Summary {
         self.by_expiry.iter().copied()
     }
 
+    /// Whether a partition may have rows with a TTL, counting changes since the last refresh.
+    pub(crate) fn may_have_expiries(&self, (shard, collection): Partition) -> bool {
+        self.expiries.contains_key(&(shard, collection))
+            || self.changed.contains(&(shard, collection.with_kind(RowKind::Expiry)))
+    }
+
     /// The last renewal of a lease, if it exists.
     pub fn lease(&self, key: LeaseKey) -> Option<Renewal> {
         self.leases.get(&key).map(|(_, renewal)| *renewal)
