@@ -5,6 +5,8 @@
 //! group's source of truth is its snapshot and its log, and an inconsistent state is rebuilt from
 //! them.
 
+pub(crate) mod parallel;
+
 use std::ops::Bound;
 use std::path::Path;
 
@@ -77,19 +79,8 @@ impl View {
         let mut report = VerifyReport::default();
         let all = (Bound::Unbounded, Bound::Unbounded);
         let found = verify_rows(self, &all, &mut report)?;
-        let blobs = blob::count(&self.tables, &self.txn).or_fault("count blobs", self.path())?;
-        if blobs != found.blobs {
-            report.problem(|| format!("K9: {} rows point to {blobs} blobs", found.blobs));
-        }
-        let entries = self.tables.values.len(&self.txn).or_fault("verify index", self.path())?;
-        // Each indexed row has an entry, and no two rows share one. So if there are as many entries
-        // as indexed rows, every entry has a row.
-        if !report.is_sound() || entries != found.indexed {
-            verify_index(self, &all, &mut report)?;
-        }
-        verify_counts(self, &all, &mut report)?;
-        verify_sealed(self, &mut report)?;
-        verify_dedup(self, None, u64::MAX, &mut report)?;
+        verify_totals(self, &found, &mut report)?;
+        verify_other_tables(self, &mut report)?;
         Ok(report)
     }
 
@@ -139,6 +130,29 @@ impl View {
 struct RowTotals {
     indexed: u64,
     blobs: u64,
+}
+
+/// Checks that every blob and every index entry belongs to one of the rows that were `found`.
+fn verify_totals(view: &View, found: &RowTotals, report: &mut VerifyReport) -> Result<(), Fault> {
+    let blobs = blob::count(&view.tables, &view.txn).or_fault("count blobs", view.path())?;
+    if blobs != found.blobs {
+        report.problem(|| format!("K9: {} rows point to {blobs} blobs", found.blobs));
+    }
+
+    // Each indexed row has an entry, and no two rows share one. So if there are as many entries as
+    // indexed rows, every entry has a row.
+    let entries = view.tables.values.len(&view.txn).or_fault("verify index", view.path())?;
+    if !report.is_sound() || entries != found.indexed {
+        verify_index(view, &(Bound::Unbounded, Bound::Unbounded), report)?;
+    }
+    Ok(())
+}
+
+/// Checks the tables that need no result of the scan of the rows.
+fn verify_other_tables(view: &View, report: &mut VerifyReport) -> Result<(), Fault> {
+    verify_counts(view, &(Bound::Unbounded, Bound::Unbounded), report)?;
+    verify_sealed(view, report)?;
+    verify_dedup(view, None, u64::MAX, report).map(drop)
 }
 
 /// Checks that every row has a valid checksum (K1), is in a shard that is present and whose

@@ -11,7 +11,6 @@ use disk::{Environment, Fault};
 use heed::Database;
 use heed::types::{Bytes, DecodeIgnore};
 
-use crate::overlay::RoTxn;
 pub(crate) use crate::overlay::Table;
 
 /// The most named databases in an environment. This leaves capacity for future tables.
@@ -67,11 +66,12 @@ impl Tables {
     ///
     /// An environment with missing or unexpected tables is corrupt: a table whose name was damaged
     /// must not be mistaken for an empty one.
-    pub(crate) fn open(
-        environment: &Environment,
-        txn: &RoTxn<'_>,
-    ) -> Result<Option<Arc<Self>>, Fault> {
-        Self::open_in(environment, txn.base())
+    pub(crate) fn open(environment: &Environment) -> Result<Option<Arc<Self>>, Fault> {
+        let txn = environment.heed().read_txn().or_fault("begin read", environment.path())?;
+        let tables = Self::open_in(environment, &txn)?;
+        // LMDB keeps a table's handle only if the transaction commits.
+        txn.commit().or_fault("open state tables", environment.path())?;
+        Ok(tables)
     }
 
     fn open_in(

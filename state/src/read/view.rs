@@ -97,8 +97,8 @@ impl View {
 
     /// Opens a view of an environment that no store has open. Returns `None` if it has no tables.
     pub(crate) fn load(environment: &Environment) -> Result<Option<Self>, Fault> {
+        let Some(tables) = Tables::open(environment)? else { return Ok(None) };
         let txn = RoTxn::begin(environment)?;
-        let Some(tables) = Tables::open(environment, &txn)? else { return Ok(None) };
         let rows = RowTable::load_without_summary(&tables, &txn)?;
         Ok(Some(Self::new(txn, rows.frozen())))
     }

@@ -17,6 +17,7 @@ use failpoints::{CrashPoint, InjectedBug};
 
 use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
+use crate::data::verify::parallel;
 use crate::files::folder::{Folder, Workdir};
 use crate::files::step::Steps;
 use crate::format::system::{self, AppliedPosition, FORMAT, Origin};
@@ -116,7 +117,8 @@ fn read_content(
     map_bytes: usize,
     group: GroupId,
 ) -> Result<Option<(Origin, AppliedPosition)>, Fault> {
-    let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::ReadOnly };
+    let readers = parallel::THREADS_MAX;
+    let options = Options { map_bytes, databases: TABLES_MAX, readers, sync: Sync::ReadOnly };
     let environment = Environment::open(directory, &options)?;
     let content = View::load(&environment).and_then(|view| {
         let Some(view) = view else { return Ok(None) };
@@ -124,10 +126,10 @@ fn read_content(
         let position = system::read_position(&view.tables, &view.txn)?;
         // Verify everything now, because the state will be served without another check.
         Machine::load(group, &view.tables, &view.txn)?;
-        view.expect_sound()?;
+        parallel::expect_sound(&view, &environment)?;
         Ok(Some((origin, position)))
     });
-    // The only transaction has ended, so nothing keeps the environment open.
+    // All transactions have ended, so nothing keeps the environment open.
     let closed = environment.close(Duration::from_secs(1));
     assert!(closed, "a verified copy has no open transactions");
     content

@@ -8,6 +8,7 @@ use failpoints::CrashPoint;
 
 use super::recovery::{self, OpenError};
 use super::{Driver, OpenOptions};
+use crate::data::verify::parallel;
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
 use crate::format::system::{self, AppliedPosition, FORMAT};
@@ -62,7 +63,7 @@ pub(super) fn open(
     let txn = RoTxn::begin(&environment)?;
     let rows = RowTable::load(&tables, &txn)?;
     if !options.is_verified {
-        View::new(txn, rows.frozen()).expect_sound()?;
+        parallel::expect_sound(&View::new(txn, rows.frozen()), &environment)?;
     }
     Ok(Opened { snapshots, environment, rows, position })
 }

@@ -12,7 +12,7 @@ use api::{
 use disk::{Environment, Fault};
 use tempfile::TempDir;
 
-use crate::data::verify::VerifyReport;
+use crate::data::verify::{VerifyReport, parallel};
 use crate::dedup::Bounds;
 use crate::machine::Machine;
 use crate::overlay::{RoTxn, RwTxn};
@@ -249,14 +249,18 @@ impl Harness {
         }
     }
 
-    /// The scrub's findings.
+    /// The scrub's findings, with which the check on several threads must agree.
     pub(super) fn verify(&self) -> VerifyReport {
-        self.view().verify().unwrap()
+        let view = self.view();
+        let report = view.verify().unwrap();
+        let is_sound = parallel::is_sound(&view, &self.open.as_ref().unwrap().0, 3);
+        assert_eq!(is_sound.unwrap_or(false), report.is_sound(), "{:#?}", report.described);
+        report
     }
 
     /// Fails if the tables do not agree with each other.
     pub(super) fn assert_sound(&self) {
-        let report = self.verify();
+        let report = self.view().verify().unwrap();
         assert!(report.is_sound(), "{:#?}", report.described);
     }
 
