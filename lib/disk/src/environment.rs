@@ -11,6 +11,7 @@ use heed::{CompactionOption, Env, EnvFlags, EnvOpenOptions, WithoutTls};
 
 use crate::fault::{Fault, OrFault};
 use crate::pages::{self, Summary};
+use crate::preload;
 
 pub use replacement::Replacement;
 
@@ -101,7 +102,8 @@ impl Environment {
     /// a read-only environment, so that is checked after mapping, but before the first lookup.
     pub fn open(path: &Path, options: &Options) -> Result<Self, Fault> {
         if options.sync != Sync::ReadOnly {
-            let _whole_or_new = pages::check(&path.join(DATA_FILE))?;
+            let data = path.join(DATA_FILE);
+            let _whole_or_new = preload::during(&data, || pages::check(&data))?;
             return Self::open_checked(path, options);
         }
         // LMDB must not map a file that is not a valid data file.
@@ -182,14 +184,11 @@ impl Environment {
     /// file with less data than that is not loaded.
     pub fn read_ahead(&self) -> Result<(), Fault> {
         let usage = self.usage()?;
-        let fits = platform::cgroup::memory_limit().is_none_or(|limit| usage.file_bytes < limit);
-        if !fits || usage.used_bytes < usage.file_bytes / 10 {
+        if usage.used_bytes < usage.file_bytes / 10 {
             return Ok(());
         }
         let path = self.path.join(DATA_FILE);
-        let mut file = fs::File::open(&path).or_fault("open data file", &path)?;
-        let _bytes = io::copy(&mut file, &mut io::sink()).or_fault("read data file", &path)?;
-        Ok(())
+        preload::load(&path, || true).or_fault("read data file", &path)
     }
 
     /// Checks the pages of the last commit, concurrently with writers. Like any read transaction,

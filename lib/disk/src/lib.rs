@@ -32,6 +32,7 @@ pub mod lock;
 pub mod machine;
 pub mod pages;
 mod prefetch;
+mod preload;
 mod read_ahead;
 pub mod scratch;
 pub mod sealed;

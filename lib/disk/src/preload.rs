@@ -1,0 +1,40 @@
+//! Loads a file into the page cache, which is much faster than faulting its pages in one by one.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+const READ_BYTES: usize = 256 << 10;
+
+/// A smaller file is not worth a thread.
+const FILE_BYTES_MIN: u64 = 16 << 20;
+
+/// Reads the file in order while it `is_wanted`, unless it exceeds the process's memory limit.
+pub(crate) fn load(path: &Path, is_wanted: impl Fn() -> bool) -> io::Result<()> {
+    let mut file = File::open(path)?;
+    let file_bytes = file.metadata()?.len();
+    if platform::cgroup::memory_limit().is_some_and(|limit| file_bytes >= limit) {
+        return Ok(());
+    }
+
+    let mut buffer = vec![0; READ_BYTES];
+    while is_wanted() && file.read(&mut buffer)? > 0 {}
+    Ok(())
+}
+
+/// Loads the file for as long as `work` runs, which reads it in any order and reports its errors.
+pub(crate) fn during<T>(path: &Path, work: impl FnOnce() -> T) -> T {
+    let is_working = AtomicBool::new(true);
+    thread::scope(|scope| {
+        if fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES_MIN) {
+            let preload = || load(path, || is_working.load(Ordering::Relaxed));
+            let _optional =
+                thread::Builder::new().name("preload".to_owned()).spawn_scoped(scope, preload);
+        }
+        let result = work();
+        is_working.store(false, Ordering::Relaxed);
+        result
+    })
+}
