@@ -24,6 +24,9 @@ use crate::{node, output};
 /// The error message of an interrupted restore.
 pub(crate) const UNFINISHED: &str = "the restore is incomplete; rerun the command to resume it";
 
+/// How many parts are imported together, so that they share round trips and log syncs.
+const PARTS_IN_FLIGHT: usize = 8;
+
 /// A verified backup that is ready to be restored.
 #[derive(Debug)]
 pub(crate) struct Restore {
@@ -123,7 +126,7 @@ impl Restore {
             manifest.switch.filter(|_| tokens.new_admin).map(|_| Token::secret(rand::random()));
         manifest.tokens.retain(|_| tokens.keep);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
-        let (sender, parts) = mpsc::channel(2);
+        let (sender, parts) = mpsc::channel(PARTS_IN_FLIGHT);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
         let restored = control.restore(&manifest, extension.as_ref(), parts).await;
         restored.map_err(Failure::cannot("restore"))?;

@@ -88,7 +88,9 @@ impl Backup for BackupService {
         request: Request<peer::RestoreRequest>,
     ) -> Result<Response<peer::Restored>, Status> {
         let group = self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
-        restore::take_step(&self.spools.node, &group, request.into_inner()).await.map(Response::new)
+        restore::take_steps(&self.spools.node, &group, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn ticket(

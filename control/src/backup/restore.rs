@@ -16,13 +16,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use api::backup::{Extension, Manifest, Restore};
-use api::limits::CLOCK_TOLERANCE_MS;
+use api::limits::{CLOCK_TOLERANCE_MS, ENTRY_BYTES_MAX};
 use api::moves::{Cursor, End, MoveOp, Part};
 use api::reshard::Size;
 use api::wire::peer;
@@ -69,6 +70,8 @@ struct Load {
     parts: u64,
     /// The number of parts that the group had imported before this run.
     imported: u64,
+    /// The last parts that this run has produced, which are yet to be sent.
+    unsent: Vec<Bytes>,
     // The fields of the move's `End`, accumulated over the group's shards.
     floors_ms: [u64; 2],
     sequences: BTreeMap<ShardId, u64>,
@@ -78,13 +81,14 @@ struct Load {
 impl Control {
     /// Loads a backup into the cluster that this node bootstraps, and then lets the cluster serve.
     ///
-    /// `parts` yields the parts of the backup file, or an error that aborts the restore. This waits
-    /// indefinitely while nodes are missing or out of space.
+    /// `parts` yields the parts of the backup file, or an error that aborts the restore. All parts
+    /// in its queue are imported together. This waits indefinitely while nodes are missing or out
+    /// of space.
     pub async fn restore(
         &self,
         manifest: &Manifest,
         extension: Option<&Extension>,
-        mut parts: mpsc::Receiver<Result<Part, String>>,
+        parts: mpsc::Receiver<Result<Part, String>>,
     ) -> Result<(), String> {
         let cluster = &*loop {
             let is_bootstrapped =
@@ -112,25 +116,13 @@ impl Control {
         }
         let begin = |(gid, shards)| self.begin_load(cluster, &meta, gid, shards);
         let mut loads = try_join_all(meta.owners().into_iter().map(begin)).await?;
-        let mut times = ShardTimes::new(manifest);
-        while let Some(part) = parts.recv().await.transpose()? {
-            if part.time_ms > times.latest_ms.max(clock_ms(cluster)? + CLOCK_TOLERANCE_MS) {
-                // An import would advance group time too, but expire the dedup items before it.
-                let skip = Content::SkipTime { to_ms: part.time_ms };
-                try_join_all(loads.iter().map(|load| self.send(cluster, load.gid, skip.clone())))
-                    .await?;
-            }
-            times.add(&part);
-            let pieces = loads.iter_mut().filter_map(|load| load.piece(&part));
-            try_join_all(pieces.map(|(gid, step)| self.send(cluster, gid, step))).await?;
-        }
+        let times = self.import_parts(cluster, manifest, &mut loads, parts).await?;
         let sequence = self.choose_sequence(cluster, manifest, &loads).await?;
         let time_ms = times.latest_ms;
         for load in &mut loads {
             let end = Some(load.end(sequence, times.at(clock_ms(cluster)?, load.shards)));
-            if let Some((gid, step)) = load.import(Part { time_ms, end, ..Part::default() }) {
-                self.send(cluster, gid, step).await?;
-            }
+            load.queue(Part { time_ms, end, ..Part::default() });
+            self.send_parts(cluster, load).await?;
             let epoch = meta.shards_of(load.gid).first().map(|it| it.1).unwrap_or_default();
             let activate = Content::Move(MOVE, MoveOp::Activate(epoch));
             if self.send(cluster, load.gid, activate).await? != u64::MAX {
@@ -138,6 +130,58 @@ impl Control {
             }
         }
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
+    }
+
+    /// Imports the parts of the backup, and returns the times of its shards.
+    async fn import_parts(
+        &self,
+        cluster: &Cluster,
+        manifest: &Manifest,
+        loads: &mut [Load],
+        mut parts: mpsc::Receiver<Result<Part, String>>,
+    ) -> Result<ShardTimes, String> {
+        let mut times = ShardTimes::new(manifest);
+        let mut received = Vec::new();
+        while parts.recv_many(&mut received, parts.max_capacity()).await > 0 {
+            for part in std::mem::take(&mut received) {
+                let part = part?;
+                if part.time_ms > times.latest_ms.max(clock_ms(cluster)? + CLOCK_TOLERANCE_MS) {
+                    // An import would advance group time too, but expire the dedup items before it.
+                    let skip = Content::SkipTime { to_ms: part.time_ms };
+                    for load in &mut *loads {
+                        self.send_parts(cluster, load).await?;
+                        self.send(cluster, load.gid, skip.clone()).await?;
+                    }
+                }
+                times.add(&part);
+                loads.iter_mut().for_each(|load| load.queue_share(&part));
+            }
+            try_join_all(loads.iter_mut().map(|load| self.send_parts(cluster, load))).await?;
+        }
+        Ok(times)
+    }
+
+    /// Sends a group's queued parts together. Those that it has not imported by then follow one at
+    /// a time, which also works on a link that is too slow for all of them.
+    async fn send_parts(&self, cluster: &Cluster, load: &mut Load) -> Result<(), String> {
+        let unsent = std::mem::take(&mut load.unsent);
+        let Some((first, following)) = unsent.split_first() else { return Ok(()) };
+
+        let mut imported = 0;
+        if unsent.iter().map(Bytes::len).sum::<usize>() <= ENTRY_BYTES_MAX {
+            let together = self.call_leader(cluster, load.gid, first, following);
+            if let Ok(Ok(parts)) = timeout(INTERNAL_CALL.timeout, together).await {
+                imported = parts;
+            }
+        }
+
+        let first_number = load.parts + 1 - unsent.len() as u64;
+        for (number, part) in (first_number..).zip(&unsent) {
+            if number > imported {
+                imported = self.send_encoded(cluster, load.gid, part).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the sequence that all shards jump to. The first run of a restore to get here chooses
@@ -167,8 +211,8 @@ impl Control {
         }
         let imported =
             self.send(cluster, gid, Content::Move(MOVE, MoveOp::Receive(shards))).await?;
-        let (floors_ms, sequences, counts) = Default::default();
-        Ok(Load { gid, shards, parts: 0, imported, floors_ms, sequences, counts })
+        let (unsent, floors_ms, sequences, counts) = Default::default();
+        Ok(Load { gid, shards, parts: 0, imported, unsent, floors_ms, sequences, counts })
     }
 
     /// Commits a step in the meta group, and waits until this node has applied it. The verdict is
@@ -184,18 +228,34 @@ impl Control {
 
     /// Sends a step to the group's leader until it is applied. Returns [`peer::Restored::parts`].
     async fn send(&self, cluster: &Cluster, gid: GroupId, step: Content) -> Result<u64, String> {
-        let Payload(payload) = Payload::encode(0, &step);
-        let send = async || {
-            let leader = leader(cluster, gid)?;
-            let route = Some(cluster.route(gid, leader));
-            let request = peer::RestoreRequest { route, payload: payload.clone() };
-            if leader == cluster.me {
-                let group = cluster.group(gid).map_err(unavailable)?;
-                return take_step(&self.node, &group, request).await;
-            }
-            Ok(client(cluster, leader, |peer| &peer.bulk)?.restore(request).await?.into_inner())
-        };
-        Ok(retry(gid, send).await?.parts)
+        self.send_encoded(cluster, gid, &Payload::encode(0, &step).0).await
+    }
+
+    async fn send_encoded(
+        &self,
+        cluster: &Cluster,
+        gid: GroupId,
+        step: &Bytes,
+    ) -> Result<u64, String> {
+        retry(gid, async || self.call_leader(cluster, gid, step, &[]).await).await
+    }
+
+    async fn call_leader(
+        &self,
+        cluster: &Cluster,
+        gid: GroupId,
+        step: &Bytes,
+        following: &[Bytes],
+    ) -> Result<u64, Status> {
+        let leader = leader(cluster, gid)?;
+        let route = Some(cluster.route(gid, leader));
+        let request =
+            peer::RestoreRequest { route, payload: step.clone(), following: following.to_vec() };
+        if leader == cluster.me {
+            let group = cluster.group(gid).map_err(unavailable)?;
+            return Ok(take_steps(&self.node, &group, request).await?.parts);
+        }
+        Ok(client(cluster, leader, |peer| &peer.bulk)?.restore(request).await?.get_ref().parts)
     }
 }
 
@@ -248,9 +308,8 @@ fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore
 }
 
 impl Load {
-    /// Returns the entry that imports this group's share of `part`, unless the share is empty or
-    /// was imported before.
-    fn piece(&mut self, part: &Part) -> Option<(GroupId, Content)> {
+    /// Queues this group's share of `part`, unless that is empty.
+    fn queue_share(&mut self, part: &Part) {
         let shards = self.shards;
         let is_own = |end: &&End| end.sequences.iter().all(|(shard, _)| shards.contains(*shard));
         part.end.iter().filter(is_own).for_each(|end| self.add(end));
@@ -262,14 +321,19 @@ impl Load {
             requests: requests.cloned().collect(),
             ..Part::default()
         };
-        if piece.rows.is_empty() && piece.requests.is_empty() { None } else { self.import(piece) }
+        if !piece.rows.is_empty() || !piece.requests.is_empty() {
+            self.queue(piece);
+        }
     }
 
-    fn import(&mut self, part: Part) -> Option<(GroupId, Content)> {
+    /// Numbers a part, and queues it unless it was imported before.
+    fn queue(&mut self, part: Part) {
         self.parts += 1;
-        let part = Part { next: Cursor { parts: self.parts, ..Cursor::default() }, ..part };
-        (self.parts > self.imported)
-            .then(|| (self.gid, Content::Move(MOVE, MoveOp::Import(part.into()))))
+        if self.parts > self.imported {
+            let part = Part { next: Cursor { parts: self.parts, ..Cursor::default() }, ..part };
+            let import = Content::Move(MOVE, MoveOp::Import(part.into()));
+            self.unsent.push(Payload::encode(0, &import).0);
+        }
     }
 
     fn add(&mut self, end: &End) {
@@ -294,27 +358,27 @@ impl Load {
     }
 }
 
-/// Applies a step of a restore on the group's leader. Once the shards are active, steps have no
+/// Applies steps of a restore on the group's leader. Once the shards are active, steps have no
 /// effect.
-pub(super) async fn take_step(
+pub(super) async fn take_steps(
     node: &Node,
     group: &Group,
     request: peer::RestoreRequest,
 ) -> Result<peer::Restored, Status> {
     let cluster = node.groups.cluster().ok_or_else(|| unavailable("the node is stopping"))?;
-    let bytes = request.payload.len() as u64;
-    let step = Payload(request.payload).decode().map(|(_, step)| step).ok().filter(|step| {
-        matches!(step, Content::Prepare(_) | Content::SkipTime { .. } | Content::Move(MOVE, _))
-            && group.gid != GroupId::META
-            && bytes < api::limits::ENTRY_BYTES_MAX as u64
-    });
-    let step = step.ok_or_else(|| Status::invalid_argument("invalid restore step"))?;
+    let payloads = [vec![request.payload], request.following].concat();
+    let bytes = payloads.iter().map(Bytes::len).sum::<usize>() as u64;
+    let steps: Option<Vec<_>> = payloads.into_iter().map(decode_step).collect();
+    let steps = steps.filter(|_| group.gid != GroupId::META);
+    let steps = steps.ok_or_else(|| Status::invalid_argument("invalid restore step"))?;
     if cluster.topology().restoring.is_none() {
         return Ok(peer::Restored { parts: u64::MAX });
     }
     let bytes = bytes + group.store.used_bytes().unwrap_or(0);
     group.admit_background(bytes).map_err(unavailable)?;
-    group.take_step(step).await.map_err(unavailable)?;
+    // A part that overtakes another has no effect, and the response makes its sender repeat it.
+    try_join_all(steps.into_iter().map(|step| group.take_step(step))).await.map_err(unavailable)?;
+
     let progress = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
     match progress.map_err(unavailable)? {
         (Some(side), _) if side.stage == Stage::Failed => {
@@ -323,4 +387,12 @@ pub(super) async fn take_step(
         (Some(side), _) => Ok(peer::Restored { parts: side.cursor.parts }),
         (None, known) => Ok(peer::Restored { parts: if known.is_empty() { 0 } else { u64::MAX } }),
     }
+}
+
+fn decode_step(payload: Bytes) -> Option<Content> {
+    let fits = payload.len() < ENTRY_BYTES_MAX;
+    let (_, step) = Payload(payload).decode().ok()?;
+    let is_step =
+        matches!(step, Content::Prepare(_) | Content::SkipTime { .. } | Content::Move(MOVE, _));
+    (fits && is_step).then_some(step)
 }
