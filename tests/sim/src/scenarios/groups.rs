@@ -19,7 +19,7 @@ use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Groups that come and go.
-pub const ALL: [Scenario; 7] = [
+pub const ALL: [Scenario; 8] = [
     Scenario::new("t27_founded_once", 5, bootstraps_once)
         .before_bootstrap()
         .about("Bootstrap yields one cluster id despite a late node, a crash and restarts"),
@@ -32,6 +32,8 @@ pub const ALL: [Scenario; 7] = [
         .about("When one of three sources crashes, only its shards and scans wait"),
     Scenario::new("founders_of_a_group_die", 3, |scene| scene.under_load(initial_members_die))
         .about("A new group forms, or the next id does, when its initial members crash"),
+    Scenario::new("first_candidate_dies", 3, first_candidate_dies)
+        .about("A new group forms although its first candidate crashes as it gets its votes"),
     Scenario::new("concurrent_join_leave", 3, concurrent_join_leave)
         .about("Up to seven concurrent group changes leave exactly the expected groups"),
     Scenario::new("historical_maps", 3, historical_maps)
@@ -156,6 +158,27 @@ fn initial_members_die(scene: &mut Scene<'_, '_>) -> Checked {
     scene
         .until(CHANGE_MAX, "another forms", |scene| state(scene, 5) == Some(GroupState::Active))?;
     same("the group that was given up", state(scene, 4), None)
+}
+
+/// The first candidate of a new group crashes for good once the others have voted, and before it
+/// has sent them an entry.
+fn first_candidate_dies(scene: &mut Scene<'_, '_>) -> Checked {
+    const NEW: GroupId = GroupId(2);
+    let candidate_of = |scene: &Scene<'_, '_>, n: usize| {
+        let vote = scene.testbed.node(n).replica(NEW)?.handle.metrics().vote;
+        (vote.leader_id.term > 0).then_some(vote.leader_id.node_id)
+    };
+    scene.pin_unused()?;
+    scene.testbed.node(1).administer(ADD);
+    scene
+        .until(COMMIT_MAX, "all vote", |scene| (0..3).all(|n| candidate_of(scene, n).is_some()))?;
+
+    let mut candidates = scene.connected();
+    candidates.retain(|n| candidate_of(scene, *n) == scene.id(*n));
+    scene.crash(one_of(&candidates, &[])?);
+    scene.until(CHANGE_MAX, "the others form it", |scene| {
+        scene.meta().topology.group_state(NEW) == Some(GroupState::Active)
+    })
 }
 
 /// Six groups are added at once, through all nodes. Then five go while two more come.
