@@ -81,3 +81,30 @@ async fn a_bit_flipped_under_a_running_node_is_found_within_the_window() {
         assert_eq!(shown.value, marker);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_start_after_a_clean_stop_leaves_its_checks_to_the_scrubber() {
+    let cluster = Cluster::start_with(without_repair().nodes(3)).await;
+    let node = cluster.node(2);
+    node.client.ok(&Command::put_key("rows", "kept", "value")).await;
+    let starts_with = async |line: &str, environment: &str| {
+        let before = node.log().matches(line).count();
+        node.start_through(&["env".to_owned(), environment.to_owned()]);
+        node.wait_ready(READY_MAX).await;
+        until(line, READY_MAX, async || {
+            if node.log().matches(line).count() > before { Ok(()) } else { Err(node.log()) }
+        })
+        .await;
+        assert_eq!(
+            node.client.ok(&Command::get_key("rows", "kept").stale()).await.triple().value,
+            "value"
+        );
+    };
+
+    node.terminate();
+    starts_with("the last stop was clean", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+    node.kill();
+    starts_with("no clean stop is recorded", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+    node.terminate();
+    starts_with("storage.always_verify is set", "RDB_STORAGE_ALWAYS_VERIFY=true").await;
+}
