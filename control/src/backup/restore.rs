@@ -72,6 +72,8 @@ struct Load {
     imported: u64,
     /// The last parts that this run has produced, which are yet to be sent.
     unsent: Vec<Bytes>,
+    /// Whether parts that were sent together have timed out, after which they are sent singly.
+    is_slow: bool,
     // The fields of the move's `End`, accumulated over the group's shards.
     floors_ms: [u64; 2],
     sequences: BTreeMap<ShardId, u64>,
@@ -161,17 +163,17 @@ impl Control {
         Ok(times)
     }
 
-    /// Sends a group's queued parts together. Those that it has not imported by then follow one at
-    /// a time, which also works on a link that is too slow for all of them.
+    /// Sends a group's queued parts together. Those that it has not imported by then follow singly.
     async fn send_parts(&self, cluster: &Cluster, load: &mut Load) -> Result<(), String> {
         let unsent = std::mem::take(&mut load.unsent);
         let Some((first, following)) = unsent.split_first() else { return Ok(()) };
 
         let mut imported = 0;
-        if unsent.iter().map(Bytes::len).sum::<usize>() <= ENTRY_BYTES_MAX {
+        if !load.is_slow && unsent.iter().map(Bytes::len).sum::<usize>() <= ENTRY_BYTES_MAX {
             let together = self.call_leader(cluster, load.gid, first, following);
-            if let Ok(Ok(parts)) = timeout(INTERNAL_CALL.timeout, together).await {
-                imported = parts;
+            match timeout(INTERNAL_CALL.timeout, together).await {
+                Ok(result) => imported = result.unwrap_or(0),
+                Err(_elapsed) => load.is_slow = true,
             }
         }
 
@@ -212,7 +214,17 @@ impl Control {
         let imported =
             self.send(cluster, gid, Content::Move(MOVE, MoveOp::Receive(shards))).await?;
         let (unsent, floors_ms, sequences, counts) = Default::default();
-        Ok(Load { gid, shards, parts: 0, imported, unsent, floors_ms, sequences, counts })
+        Ok(Load {
+            gid,
+            shards,
+            parts: 0,
+            imported,
+            unsent,
+            is_slow: false,
+            floors_ms,
+            sequences,
+            counts,
+        })
     }
 
     /// Commits a step in the meta group, and waits until this node has applied it. The verdict is
