@@ -61,7 +61,7 @@ impl Faults {
 
     /// Returns how the process ends after this fault. Blocks to record damage.
     pub(crate) fn fatal_of(&self, fault: &Fault) -> Fatal {
-        self.has_failed.store(true, Ordering::SeqCst);
+        self.record_failure();
         if fault.is_disk_full() && self.options.on_disk_floor == OnDiskFloor::Wait {
             return Fatal::Restart(fault.to_string());
         }
@@ -72,6 +72,11 @@ impl Faults {
             Ok(()) => Fatal::Restart(fault.without_advice()),
             Err(why) => Fatal::Fault(why),
         }
+    }
+
+    /// Keeps the stop of this process from counting as clean.
+    pub(super) fn record_failure(&self) {
+        self.has_failed.store(true, Ordering::SeqCst);
     }
 
     /// Whether this process has had a fault. It may still be stopped before that ends it.

@@ -235,6 +235,8 @@ impl Node {
     pub fn fault(&self, fault: &Fault) -> Unavailable {
         if !self.stop.is_cancelled() {
             self.faults.reporter()(fault);
+        } else if fault.is_corruption() {
+            self.faults.record_failure();
         }
         Unavailable::Stopping
     }

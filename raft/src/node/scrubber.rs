@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep};
 use crate::group::view::Cluster;
 use crate::node::Node;
 
-/// The last complete pass began up to two passes ago. With this many in a window, that is always
-/// recent enough for a clean restart.
+/// The last complete pass began up to two passes ago. With this many in a window, that is recent
+/// enough for a clean restart, unless the steps themselves take a twentieth of the window.
 const PASSES_PER_WINDOW: u32 = 5;
 
 /// The minimum pause between two steps, however short the window is.

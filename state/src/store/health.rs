@@ -34,10 +34,12 @@ impl Health {
     }
 
     /// Records a fault of background work, unless the store is closing. Closing interrupts such
-    /// work, which is not a failure.
+    /// work, which is not a failure. Damage then only fails the close, so the next start verifies.
     pub(crate) fn fail_unless_closing(&self, fault: &Fault) {
         if !self.is_closing() {
             self.fail(fault);
+        } else if fault.is_corruption() {
+            self.first.get_or_init(|| fault.to_string());
         }
     }
 

@@ -382,7 +382,7 @@ impl StateWorker {
         if !environment.ok_or_else(|| shared.health.gone())?.close(shared.options.drain_timeout) {
             tracing::warn!(%path, "state closed while views are open");
         }
-        Ok(())
+        if shared.health.has_failed() { Err(shared.health.gone()) } else { Ok(()) }
     }
 
     fn write_last_checkpoint(&mut self) -> Result<(), Fault> {

@@ -260,7 +260,7 @@ impl Harness {
 
     /// Fails if the tables do not agree with each other.
     pub(super) fn assert_sound(&self) {
-        let report = self.view().verify().unwrap();
+        let report = self.verify();
         assert!(report.is_sound(), "{:#?}", report.described);
     }
 

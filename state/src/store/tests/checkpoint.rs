@@ -184,3 +184,12 @@ fn views_agree_with_their_position_while_layers_freeze_and_spill() {
     });
     assert_has_log_to(&store, 400);
 }
+
+#[test]
+fn damage_that_is_found_while_a_store_closes_fails_the_close() {
+    let fixture = Fixture::new();
+    let store = open(&fixture, THIS_BOOT);
+    store.shared.health.close();
+    store.report_damage(&Fault::corrupt("read row", store.directory(), "a flipped bit"));
+    assert!(store.close().is_err());
+}
