@@ -178,7 +178,8 @@ fn first_candidate_dies(scene: &mut Scene<'_, '_>) -> Checked {
     scene.crash(one_of(&candidates, &[])?);
     scene.until(CHANGE_MAX, "the others form it", |scene| {
         scene.meta().topology.group_state(NEW) == Some(GroupState::Active)
-    })
+    })?;
+    Ok(())
 }
 
 /// Six groups are added at once, through all nodes. Then five go while two more come.
