@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use disk::blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::group::view::Cluster;
 use crate::node::Node;
@@ -41,12 +41,16 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
         let Some(()) = pass(&node, &cluster, &wal).await else { return };
 
         node.checked_ms.store(started_ms, Ordering::Relaxed);
-        let mut metrics = node.scrubbed.lock();
-        metrics.last_pass_ms = Some(node.wall_ms());
-        metrics.passes += 1;
-        let (rows, seconds) = (metrics.rows - before, started.elapsed().as_secs());
-        drop(metrics);
-        tracing::info!(rows, seconds, "scrub pass finished");
+        let rows = {
+            let mut metrics = node.scrubbed.lock();
+            metrics.last_pass_ms = Some(node.wall_ms());
+            metrics.passes += 1;
+            metrics.rows - before
+        };
+        tracing::info!(rows, seconds = started.elapsed().as_secs(), "scrub pass finished");
+
+        // A pass skips empty shards, so it may end long before its time.
+        sleep_until(started + node.options.storage.scrub_window / PASSES_PER_WINDOW).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests that a node without `storage.auto_repair` detects flipped bits in its files, and stops.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tests::bulk::Bulk;
 use tests::damage::{flip, flip_page_numbers, group_of, positions};
@@ -107,4 +107,18 @@ async fn only_a_start_after_a_clean_stop_leaves_its_checks_to_the_scrubber() {
     starts_with("no clean stop is recorded", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
     node.terminate();
     starts_with("storage.always_verify is set", "RDB_STORAGE_ALWAYS_VERIFY=true").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_empty_shards_scrubs_at_most_five_times_in_a_window() {
+    let started = Instant::now();
+    let cluster =
+        Cluster::start_with(without_repair().nodes(1).set("storage.scrub_window", "10s")).await;
+    let passes = until("four passes", FOUND_MAX, async || {
+        let passes = scrape(cluster.node(0)).await.value("rdb_scrub_passes_total");
+        if passes >= 4.0 { Ok(passes) } else { Err(format!("{passes} passes")) }
+    })
+    .await;
+    let seconds = started.elapsed().as_secs_f64();
+    assert!(passes <= 1.0 + seconds / 2.0, "{passes} passes in {seconds} s");
 }
