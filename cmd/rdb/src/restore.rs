@@ -24,8 +24,10 @@ use crate::{node, output};
 /// The error message of an interrupted restore.
 pub(crate) const UNFINISHED: &str = "the restore is incomplete; rerun the command to resume it";
 
-/// How many parts are imported together, so that they share round trips and log syncs.
-const PARTS_IN_FLIGHT: usize = 8;
+/// Parts are imported in batches, which share round trips and log syncs. A batch is full with this
+/// many parts, or bytes of values.
+const BATCH_PARTS: usize = 8;
+const BATCH_BYTES: usize = 4 << 20;
 
 /// A verified backup that is ready to be restored.
 #[derive(Debug)]
@@ -126,7 +128,7 @@ impl Restore {
             manifest.switch.filter(|_| tokens.new_admin).map(|_| Token::secret(rand::random()));
         manifest.tokens.retain(|_| tokens.keep);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
-        let (sender, parts) = mpsc::channel(PARTS_IN_FLIGHT);
+        let (sender, parts) = mpsc::channel(1);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
         let restored = control.restore(&manifest, extension.as_ref(), parts).await;
         restored.map_err(Failure::cannot("restore"))?;
@@ -140,17 +142,29 @@ impl Restore {
     }
 }
 
-fn read_parts(mut reader: Reader<Input>, all: u64, to: &mpsc::Sender<Result<Part, String>>) {
+fn read_parts(mut reader: Reader<Input>, all: u64, to: &mpsc::Sender<Result<Vec<Part>, String>>) {
     let mut progress = output::progress_lines();
-    while let Some(part) = reader.part().transpose() {
-        let has_failed = part.is_err();
-        if to.blocking_send(part.map_err(|error| format!("{error}; {UNFINISHED}"))).is_err()
-            || has_failed
-        {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    let last = loop {
+        let part = match reader.part() {
+            Ok(Some(part)) => part,
+            Ok(None) => break Ok(batch),
+            Err(error) => break Err(format!("{error}; {UNFINISHED}")),
+        };
+        bytes += part.rows.iter().map(|row| row.value.len()).sum::<usize>();
+        batch.push(part);
+        if batch.len() < BATCH_PARTS && bytes < BATCH_BYTES {
+            continue;
+        }
+
+        if to.blocking_send(Ok(std::mem::take(&mut batch))).is_err() {
             return;
         }
+        bytes = 0;
         progress.count(|| format!("restored {} of {all} rows", reader.rows()));
-    }
+    };
+    let _restore_has_ended = to.blocking_send(last);
 }
 
 fn admin_token(secret: &str) -> Token {

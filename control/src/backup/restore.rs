@@ -83,14 +83,13 @@ struct Load {
 impl Control {
     /// Loads a backup into the cluster that this node bootstraps, and then lets the cluster serve.
     ///
-    /// `parts` yields the parts of the backup file, or an error that aborts the restore. All parts
-    /// in its queue are imported together. This waits indefinitely while nodes are missing or out
-    /// of space.
+    /// `parts` yields the parts of the backup file in batches, or an error that aborts the restore.
+    /// This waits indefinitely while nodes are missing or out of space.
     pub async fn restore(
         &self,
         manifest: &Manifest,
         extension: Option<&Extension>,
-        parts: mpsc::Receiver<Result<Part, String>>,
+        parts: mpsc::Receiver<Result<Vec<Part>, String>>,
     ) -> Result<(), String> {
         let cluster = &*loop {
             let is_bootstrapped =
@@ -140,13 +139,11 @@ impl Control {
         cluster: &Cluster,
         manifest: &Manifest,
         loads: &mut [Load],
-        mut parts: mpsc::Receiver<Result<Part, String>>,
+        mut parts: mpsc::Receiver<Result<Vec<Part>, String>>,
     ) -> Result<ShardTimes, String> {
         let mut times = ShardTimes::new(manifest);
-        let mut received = Vec::new();
-        while parts.recv_many(&mut received, parts.max_capacity()).await > 0 {
-            for part in std::mem::take(&mut received) {
-                let part = part?;
+        while let Some(batch) = parts.recv().await.transpose()? {
+            for part in batch {
                 if part.time_ms > times.latest_ms.max(clock_ms(cluster)? + CLOCK_TOLERANCE_MS) {
                     // An import would advance group time too, but expire the dedup items before it.
                     let skip = Content::SkipTime { to_ms: part.time_ms };
