@@ -103,7 +103,8 @@ pub fn run(args: &InspectArgs) -> Result<Exit, Failure> {
     let findings = read_stable(&directory, || read(&directory, args))?;
     output::text(findings.render(args.output));
     if findings.has_damage() {
-        let message = "some data is damaged or unreadable; see the list of problems";
+        let message = "some data is damaged or unreadable; see the list of problems\n\
+                       hint: a node repairs damage if you restart it with storage.always_verify";
         Err(Failure::new(Exit::StorageFault, message))
     } else if findings.is_sound() {
         Ok(Exit::Success)

@@ -13,7 +13,8 @@ use crate::node::clean_stop::CleanStop;
 pub(super) async fn verified_groups(node: &Node) -> BTreeSet<GroupId> {
     match usable_record(node).await {
         Ok(record) => {
-            tracing::info!("the last stop was clean; verifying the states in the background");
+            let groups = record.groups.len();
+            tracing::info!(groups, "the last stop was clean; its groups open without a check");
             node.checked_ms.store(record.checked_ms, Ordering::Relaxed);
             record.groups
         }
