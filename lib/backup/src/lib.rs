@@ -17,6 +17,7 @@
 mod download;
 pub mod etcd;
 mod first_version;
+mod hasher;
 mod reader;
 mod shard_times;
 mod tally;

@@ -8,13 +8,16 @@ use api::backup::{Extension, Manifest};
 use api::moves::Part;
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
-use ring::digest::{self, SHA256};
 
+use crate::hasher::Hasher;
 use crate::tally::Tally;
 use crate::{Error, MAGIC, Summary, damaged};
 
 /// The largest frame accepted. A manifest with the most collections and roles allowed is smaller.
 const FRAME_BYTES_MAX: u64 = 256 << 20;
+
+/// A frame's declared length may be wrong, so a larger buffer grows only as its bytes arrive.
+const RESERVED_BYTES_MAX: u64 = 1 << 20;
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
@@ -30,7 +33,7 @@ pub struct Reader<R> {
 
 struct Stream<R> {
     packed: GzDecoder<R>,
-    hash: digest::Context,
+    hash: Hasher,
 }
 
 /// Reads and verifies a whole backup, calling `progress` with the number of rows read so far.
@@ -50,8 +53,8 @@ impl<R: BufRead> Reader<R> {
             return Err(identify(start));
         }
 
-        let mut stream =
-            Stream { packed: GzDecoder::new(from), hash: digest::Context::new(&SHA256) };
+        let hash = Hasher::start().map_err(Error::Io)?;
+        let mut stream = Stream { packed: GzDecoder::new(from), hash };
         for expected in MAGIC {
             let mut start = stream.array::<1>()?.to_vec();
             if start != [*expected] {
@@ -82,7 +85,7 @@ impl<R: BufRead> Reader<R> {
         if !encoded.is_empty() {
             return self.tally.take(encoded).map(Some);
         }
-        let hash = self.stream.hash.clone().finish();
+        let hash = self.stream.hash.digest();
         if self.stream.array::<32>()? != hash.as_ref() {
             return Err(damaged("SHA-256 checksum mismatch"));
         }
@@ -100,19 +103,22 @@ impl<R: BufRead> Stream<R> {
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut bytes = [0; N];
         self.packed.read_exact(&mut bytes).map_err(unreadable)?;
-        self.hash.update(&bytes);
+        self.hash.update(Bytes::copy_from_slice(&bytes));
         Ok(bytes)
     }
 
-    /// Reads one frame. The buffer grows as bytes arrive, because the declared length may be wrong.
     fn frame(&mut self) -> Result<Bytes, Error> {
-        let (length, mut encoded) = (u32::from_be_bytes(self.array()?).into(), Vec::new());
+        let length = u64::from(u32::from_be_bytes(self.array()?));
         if length > FRAME_BYTES_MAX {
             return Err(damaged("a frame is too long"));
         }
+
+        let reserved = usize::try_from(length.min(RESERVED_BYTES_MAX)).expect("the limit is small");
+        let mut encoded = Vec::with_capacity(reserved);
         (&mut self.packed).take(length).read_to_end(&mut encoded).map_err(unreadable)?;
-        self.hash.update(&encoded);
-        if encoded.len() as u64 == length { Ok(encoded.into()) } else { Err(Error::Cut) }
+        let encoded = Bytes::from(encoded);
+        self.hash.update(encoded.clone());
+        if encoded.len() as u64 == length { Ok(encoded) } else { Err(Error::Cut) }
     }
 }
 
