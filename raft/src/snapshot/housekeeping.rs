@@ -19,7 +19,7 @@ use api::{GroupId, majority};
 use state::SnapshotFile;
 
 use super::purge::PurgeLimits;
-use super::schedule::{Sizes, TIGHT_DIVISOR, Turn, is_due};
+use super::schedule::{STATE_BYTES_MAX, Sizes, TIGHT_DIVISOR, Turn, is_due};
 use crate::group::Group;
 use crate::group::view::Cluster;
 use crate::host::disks;
@@ -35,9 +35,6 @@ const BACKOFF: Duration = Duration::from_secs(10);
 
 /// Divides the amount of log that a group keeps behind its snapshot when the shared log is long.
 const LONG_DIVISOR: u64 = 4;
-
-/// A larger state takes snapshots only on request, if its group has at least three voters.
-const STATE_BYTES_MAX: u64 = 256 << 20;
 
 /// A snapshot of up to this size is not replaced or deleted only to free its space.
 const SMALL_SNAPSHOT_BYTES: u64 = 2 << 20;

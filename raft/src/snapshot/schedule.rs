@@ -17,6 +17,9 @@ pub(super) const TIGHT_DIVISOR: u64 = 8;
 /// A state of up to this size is copied in a fraction of a second, so its size delays no snapshot.
 const SMALL_STATE_BYTES: u64 = 16 << 20;
 
+/// A larger state takes snapshots only on request, if its group has at least three voters.
+pub(super) const STATE_BYTES_MAX: u64 = 256 << 20;
+
 /// The sizes that decide whether a group's snapshot is due, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sizes {
@@ -43,8 +46,12 @@ impl Sizes {
     /// Returns the amount of log that justifies the work of the next snapshot. A build reads and
     /// compresses the whole state, so the last file alone would underestimate it: the state may
     /// compress well, and with history it grows several times as fast as the log.
+    ///
+    /// Up to [`STATE_BYTES_MAX`], the log must outgrow the state, so a state that is being filled
+    /// takes few snapshots. Beyond that, half of the state is enough, which saves disk space.
     fn weight(self) -> u64 {
-        self.snapshot.max(self.state.saturating_sub(SMALL_STATE_BYTES) / 2)
+        let state = self.state.saturating_sub(SMALL_STATE_BYTES);
+        self.snapshot.max(state.min(STATE_BYTES_MAX)).max(state / 2)
     }
 }
 
@@ -158,6 +165,14 @@ mod tests {
     }
 
     #[test]
+    fn a_state_that_is_being_filled_waits_until_its_log_outgrows_it() {
+        let weight =
+            |state| Sizes { state: SMALL_STATE_BYTES + state, ..Sizes::default() }.weight();
+        let mib = [100, 256, 400, 1_000].map(|mib| weight(mib << 20) >> 20);
+        assert_eq!(mib, [100, 256, 256, 500]);
+    }
+
+    #[test]
     fn a_small_state_weighs_as_much_as_its_file() {
         let sizes = Sizes { snapshot: 3_000, state: SMALL_STATE_BYTES, ..Sizes::default() };
         assert_eq!(sizes.weight(), 3_000);
@@ -182,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_tight_disk_does_not_copy_a_large_state_more_often() {
-        let state = SMALL_STATE_BYTES + 4_000;
+        let state = SMALL_STATE_BYTES + 2_000;
         assert!(!due(1_999, state, 1_000_000));
         assert!(due(2_000, state, 1_000_000));
     }

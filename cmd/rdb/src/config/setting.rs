@@ -184,7 +184,7 @@ settings! {
          caches, at least 16MiB. The default is a quarter of limits.memory, up to 1GiB.";
     STORAGE_SNAPSHOT_LOG_BYTES: "storage" "snapshot_log_bytes", Kind::Size, Some("64MiB"), "",
         "A group takes a snapshot once its log has grown by this much, by the size of its last \
-         snapshot, or by about half the size of its state, whichever is largest. \
+         snapshot, or by about the size of its state (half of a large one), whichever is largest. \
          A group without automatic snapshots purges this much log at a time.";
     STORAGE_SNAPSHOT_DISK_FRACTION: "storage" "snapshot_disk_fraction",
         Kind::Fraction, Some("10%"), "",
