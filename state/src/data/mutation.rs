@@ -145,6 +145,19 @@ impl<'a, 't> Mutation<'a, 't> {
         Ok(())
     }
 
+    /// Writes a key that was found missing in this step. Another lookup would verify the
+    /// neighbouring rows again.
+    pub(super) fn create_key(
+        &mut self,
+        key: &[u8],
+        put: &Edit,
+        operation: u16,
+    ) -> Result<(), Fault> {
+        let row_key = key::row(self.partition.0, self.partition.1, key);
+        debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))));
+        self.edit(&Slot { row_key, old: None }, put, operation).map(drop)
+    }
+
     /// Deletes many rows without holding all their keys. `next_slice` returns the first
     /// [`SLICE_ROWS`] keys that remain.
     pub(super) fn delete_all(

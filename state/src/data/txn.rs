@@ -40,7 +40,9 @@ impl From<Fault> for Stop {
 
 /// A change that a transaction will make.
 enum Change {
-    Write(Bytes, Edit),
+    /// Writes a key that has no row. A transaction writes each key at most once.
+    Create(Bytes, Edit),
+    Replace(Bytes, Edit),
     /// No write of the transaction is in this range, so its keys can be listed as they are deleted.
     Delete(KeyRange),
 }
@@ -79,7 +81,8 @@ impl Mutation<'_, '_> {
         }
         for (change, operation) in edits {
             match change {
-                Change::Write(key, edit) => self.edit_key(&key, &edit, operation)?,
+                Change::Create(key, edit) => self.create_key(&key, &edit, operation)?,
+                Change::Replace(key, edit) => self.edit_key(&key, &edit, operation)?,
                 Change::Delete(range) => self.delete_all(Cause::Client, operation, |reader| {
                     let slice = reader.user_rows(&range)?.take(SLICE_ROWS);
                     slice.map(|found| Ok(found?.0.to_vec())).collect()
@@ -204,7 +207,8 @@ impl<'t> Planner<'t> {
             present.and_then(|row| Some((row.attributes.lease()?, row.counted_bytes(key))));
         let bound = self.bindings.add(self.reader, key, before, &new)?;
         bound.map_err(|verdict| Stop::Rejected(verdict, new.lease.map_or(0, LeaseId::get)))?;
-        self.edits.push((Change::Write(key.clone(), Edit::Put(new)), self.next_operation));
+        let change = if present.is_some() { Change::Replace } else { Change::Create };
+        self.edits.push((change(key.clone(), Edit::Put(new)), self.next_operation));
         Ok(())
     }
 
