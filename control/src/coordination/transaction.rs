@@ -30,7 +30,7 @@ pub(crate) async fn run(
     let outcome = TxnOutcome::decode(&executed.outcome);
     let outcome = outcome.map_err(|_| RequestError::from_outcome(&executed.outcome))?;
     let (succeeded, revision) = (outcome.succeeded(), outcome.revision);
-    let results = match TxnResults::without_reading(txn, &outcome.branches) {
+    let results = match TxnResults::without_reading(txn, &outcome) {
         Some(results) => Some(results),
         None => {
             let replies = query(router, steps.read(), target, transaction, Some(outcome));

@@ -131,15 +131,24 @@ impl TxnResults {
         Self::walk(txn, &mut branches.iter().copied(), &mut 0, &mut result)
     }
 
-    /// Returns the results if they need no read, which is the case for plain puts.
-    pub fn without_reading(txn: &Txn, branches: &[bool]) -> Option<Self> {
+    /// Returns the results if they need no read, which is the case for plain puts, and for the
+    /// delete of one key that is alone in its branch.
+    pub fn without_reading(txn: &Txn, outcome: &TxnOutcome) -> Option<Self> {
+        let succeeded = outcome.succeeded();
+        if let [TxnOp::Delete { range, previous: false }] = txn.branch(succeeded)
+            && range.as_key().is_some()
+        {
+            let deleted = OpResult::Deleted { count: outcome.changed.into(), previous: Vec::new() };
+            return Some(Self { succeeded, results: vec![deleted] });
+        }
+
         let result = |_, op: &TxnOp| match op {
             TxnOp::Write { operation: Operation::Put { .. }, previous: false, .. } => {
                 Ok(OpResult::Written { value: None, previous: None })
             }
             _ => Err(()),
         };
-        Self::collect(txn, branches, result).ok()
+        Self::collect(txn, &outcome.branches, result).ok()
     }
 
     fn walk<'t, E>(

@@ -253,6 +253,9 @@ impl Run {
                 Ok(ReadOutput::Txn(results.clone())),
                 "{txn:?}"
             );
+            if let Some(derived) = TxnResults::without_reading(&txn, &outcome) {
+                assert_eq!(derived, results, "{txn:?}");
+            }
             if txn.is_read_only() {
                 assert_eq!(read(None), Ok(ReadOutput::Txn(results.clone())), "{txn:?}");
             }
