@@ -227,7 +227,8 @@ impl Cluster {
 
     /// Returns the catalogue and the shard map, as currently applied on this node.
     pub fn meta(&self) -> Result<MetaView, Unavailable> {
-        Ok(self.watch_meta()?.borrow().clone())
+        let meta = self.group(GroupId::META)?.store.current_meta();
+        meta.ok_or(Unavailable::NoLeader { group: GroupId::META })
     }
 
     /// Returns the catalogue and the shard map once this node has applied `config`. Fails after

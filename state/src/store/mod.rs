@@ -244,6 +244,11 @@ impl Store {
         self.shared.meta.clone()
     }
 
+    /// Returns the current value of [`Self::meta`], without the cost of a subscription.
+    pub fn current_meta(&self) -> Option<MetaView> {
+        self.shared.meta.as_ref().map(|meta| meta.borrow().clone())
+    }
+
     /// Bytes of the environment's pages that hold data.
     pub fn used_bytes(&self) -> Result<u64, Fault> {
         self.shared.gate.environment()?.used_bytes()
