@@ -37,9 +37,9 @@ pub struct WatchRequest {
     /// Whether opening fails if the cursor is compacted or in the future, which costs a
     /// linearizable read. Otherwise the stream fails after its first message, or waits.
     pub check_cursor: bool,
-    /// Whether the caller has just read the cursor as the current revision. A compaction since then
-    /// does not fail the watch.
-    pub is_current: bool,
+    /// Whether the caller has just made a linearizable read at the cursor's revision. A compaction
+    /// since then does not fail the watch.
+    pub is_checked: bool,
     /// Whether events must include the previous row. They may include it anyway.
     pub previous: bool,
     /// Whether the caller may turn on the history of a hashed collection whose setting is unset.
@@ -58,7 +58,7 @@ impl WatchRequest {
             range,
             cursor,
             check_cursor: true,
-            is_current: false,
+            is_checked: false,
             previous: true,
             may_enable_history: false,
             progress: None,

@@ -60,7 +60,7 @@ pub(super) async fn open(
     let range = KeyRange::prefix(lock.prefix());
     let request = WatchRequest::after(&lock.collection, range, queue.revision);
     let messages =
-        control.watch(steps.read(), WatchRequest { is_current: true, ..request }).await?;
+        control.watch(steps.read(), WatchRequest { is_checked: true, ..request }).await?;
     let observer = Observer {
         control,
         lock,

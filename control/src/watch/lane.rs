@@ -27,6 +27,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// A direct read that has waited about this long for memory lets the reads behind it go first.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How many reads of a lane may skip the read round, if its watch has just opened with one. The
+/// second is for when the feed has overtaken the first.
+const STALE_READS: u8 = 2;
+
 pub(super) struct Lane {
     pub(super) gid: GroupId,
     pub(super) shards: ShardSet,
@@ -35,6 +39,8 @@ pub(super) struct Lane {
     source: EventSource,
     /// Since when the group's leader has not been confirmed, if the last attempt failed.
     unconfirmed_since: Option<Instant>,
+    /// What is left of [`STALE_READS`].
+    stale_reads: u8,
 }
 
 /// Where a lane's next events come from.
@@ -59,9 +65,11 @@ struct DirectRead {
 pub(super) type Advance = Result<Vec<Arc<Event>>, QueryError>;
 
 impl Lane {
-    pub(super) fn new(gid: GroupId, shards: ShardSet) -> Self {
+    /// `is_confirmed` says that a linearizable read has just checked the watcher's positions.
+    pub(super) fn new(gid: GroupId, shards: ShardSet, is_confirmed: bool) -> Self {
+        let stale_reads = if is_confirmed { STALE_READS } else { 0 };
         let source = EventSource::Unread { pause: Duration::ZERO };
-        Self { gid, shards, must_report: false, source, unconfirmed_since: None }
+        Self { gid, shards, must_report: false, source, unconfirmed_since: None, stale_reads }
     }
 
     pub(super) fn unconfirmed_for(&self, now: Instant) -> Duration {
@@ -111,6 +119,8 @@ impl Lane {
         let query = Query { collection: subject.collection, shards: self.shards, read };
         let tenant = subject.tenant;
         let budget = subject.budget.clone();
+        let freshness =
+            if self.stale_reads > 0 { Freshness::Stale } else { Freshness::Linearizable };
         let task = tokio::spawn(async move {
             if !pause.is_zero() {
                 sleep(pause).await;
@@ -122,7 +132,7 @@ impl Lane {
                     started = Instant::now();
                     let deadline = feed::read_deadline(&node) + extra;
                     let query = query.clone();
-                    lookup::send(&node, gid, query, Freshness::Linearizable, deadline, tenant)
+                    lookup::send(&node, gid, query, freshness, deadline, tenant)
                 };
                 if let Some(page) = page::read(&budget, MEMORY_TIMEOUT, attempt).await {
                     return DirectRead { page, started };
@@ -142,12 +152,17 @@ impl Lane {
         positions: &mut Positions,
         DirectRead { page, started }: DirectRead,
     ) -> Advance {
-        self.source = EventSource::Unread { pause: RETRY_PAUSE };
+        // A replica that may be behind never fails the watch. A linearizable read decides that.
+        let is_stale = self.stale_reads > 0;
+        self.stale_reads = self.stale_reads.saturating_sub(1);
+        let pause = if is_stale { Duration::ZERO } else { RETRY_PAUSE };
+        self.source = EventSource::Unread { pause };
+
         let (served, events, position, more) = match page.result {
             Ok(Ok(Reply {
                 served, found: ReadOutput::Changes { events, position, more }, ..
             })) => (served, events, position, more),
-            Ok(Err(error)) if error != QueryError::NotOwner => return Err(error),
+            Ok(Err(error)) if error != QueryError::NotOwner && !is_stale => return Err(error),
             _ => {
                 self.unconfirmed_since.get_or_insert(started);
                 return Ok(Vec::new());
@@ -155,7 +170,8 @@ impl Lane {
         };
         // A hashed watch opens without this check if one of its groups is slow.
         if !more && positions.of(served).highest() > Some(position) {
-            return Err(QueryError::FutureRevision { current: position });
+            let future = QueryError::FutureRevision { current: position };
+            return if is_stale { Ok(Vec::new()) } else { Err(future) };
         }
         subject.has_started = true;
         positions.advance(served, position);
@@ -167,6 +183,7 @@ impl Lane {
                 feed::subscribe(subject, self.gid, positions.of(self.shards), position)
         {
             self.source = EventSource::Feed(subscription);
+            self.stale_reads = 0;
         } else if more || !events.is_empty() {
             self.source = EventSource::Unread { pause: Duration::ZERO };
         }

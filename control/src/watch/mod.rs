@@ -93,7 +93,7 @@ impl Watch for Control {
             range,
             previous,
             tenant: steps.read().tenant,
-            has_started: request.check_cursor || request.is_current,
+            has_started: request.check_cursor || request.is_checked,
         };
         Ok(watcher::messages(subject, format, positions, progress, progress_interval))
     }

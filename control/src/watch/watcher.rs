@@ -208,8 +208,12 @@ impl Watcher {
         if shards.iter().any(|shard| meta.owner(shard).is_none()) {
             return Err(RequestError::NoGroups);
         }
-        let lanes = meta.owners_of(shards).into_iter().map(|(gid, shards)| Lane::new(gid, shards));
-        self.lanes = lanes.collect();
+
+        // A hashed watch opens without the check of its cursor if a group is slow.
+        let is_confirmed =
+            self.lanes.is_empty() && self.subject.has_started && self.format.is_ordered();
+        let owners = meta.owners_of(shards).into_iter();
+        self.lanes = owners.map(|(gid, shards)| Lane::new(gid, shards, is_confirmed)).collect();
         Ok(())
     }
 

@@ -124,6 +124,11 @@ impl Session {
         self.consistency.get_or_init(|| self.store.state.options.etcd_serializable);
     }
 
+    /// Lets any replica serve the request's reads, without a read round.
+    pub(super) fn set_stale(&self) {
+        self.consistency.get_or_init(|| Consistency::Stale);
+    }
+
     /// The consistency of the request's reads.
     pub(super) fn consistency(&self) -> Consistency {
         self.consistency.get().copied().unwrap_or(Consistency::Linearizable)

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use api::service::{ProgressTarget, WatchMessage, WatchRequest};
+use api::txn::{RangeRead, Txn, TxnOp};
 use api::wire::etcd::WatchCreateRequest;
 use api::wire::etcd::watch_request::RequestUnion;
 use futures::{StreamExt, stream};
@@ -52,6 +53,15 @@ pub(super) enum Action {
     ReportProgress,
 }
 
+/// An admitted request.
+struct Admitted {
+    session: Arc<Session>,
+    /// The store's revision.
+    current: u64,
+    /// Whether the history had the revision before the watch's start.
+    has_start: bool,
+}
+
 impl Handler {
     /// Handles a request. An error ends the stream.
     pub(super) async fn handle(self, request: RequestUnion) -> Result<Handled, Error> {
@@ -61,34 +71,52 @@ impl Handler {
             }),
             RequestUnion::CancelRequest(request) => {
                 // The watch ends even if its header cannot have the current revision.
-                let current = self.try_admit().await.map_or(0, |(_, current)| current);
+                let current = self.local_revision().await.unwrap_or(0);
                 Ok(Handled { current, action: Action::Cancel { id: request.watch_id } })
             }
             RequestUnion::ProgressRequest(_) => {
-                let (_, current) = self.admit().await?;
+                let current = self.admit(None).await?.current;
                 Ok(Handled { current, action: Action::ReportProgress })
             }
         }
     }
 
-    /// Admits the request, and reads the current revision.
-    async fn try_admit(&self) -> Result<(Arc<Session>, u64), Error> {
+    /// Admits the request, and reads the revision that a replica has applied, as etcd does.
+    async fn local_revision(&self) -> Result<u64, Error> {
         let session = self.store.admit(Need::Any)?;
+        session.set_stale();
+        session.revision().await
+    }
+
+    /// Admits the request, and reads the current revision. A [`start_probe`] shares that read.
+    async fn try_admit(&self, probe: Option<Txn>) -> Result<Admitted, Error> {
+        let session = self.store.admit(Need::Any)?;
+        if let Some(probe) = probe {
+            match session.txn(probe).await {
+                Ok(done) => {
+                    return Ok(Admitted { session, current: done.revision, has_start: true });
+                }
+                Err(error) if error.cause().retryable => return Err(error),
+                // Opening the watch decides whether its start or its range is an error.
+                Err(_) => {}
+            }
+        }
+
         let current = session.revision().await?;
-        Ok((session, current))
+        Ok(Admitted { session, current, has_start: false })
     }
 
     /// Like [`Self::try_admit`], but waits for limits. Nor does a slow read end open watches,
     /// which notice by themselves if the node is cut off.
-    async fn admit(&self) -> Result<(Arc<Session>, u64), Error> {
+    async fn admit(&self, probe: Option<Txn>) -> Result<Admitted, Error> {
         let is_temporary = |error: &Error| {
             backoff::is_limit(error) || (self.has_watches && error.status().0 == Code::Unavailable)
         };
-        backoff::retry(is_temporary, || self.try_admit()).await
+        backoff::retry(is_temporary, || self.try_admit(probe.clone())).await
     }
 
     async fn create(&self, request: WatchCreateRequest) -> Result<Handled, Error> {
-        let (session, current) = self.admit().await?;
+        let Admitted { session, current, has_start } = self.admit(start_probe(&request)).await?;
         let reject = |reason: &str| {
             Ok(Handled { current, action: Action::Reject { reason: reason.to_owned() } })
         };
@@ -105,10 +133,11 @@ impl Handler {
         let permit = state.admit_watch(session.guard.pool)?;
         let watcher =
             Watcher::new(&request, current, interval, permit, self.store.meters.as_deref());
+        let is_checked = has_start || watcher.position() == current;
         let watch = WatchRequest {
             previous: request.prev_kv,
-            is_current: watcher.position() == current,
-            check_cursor: watcher.position() < current,
+            is_checked,
+            check_cursor: !is_checked,
             progress: Some(self.progress.clone()),
             progress_interval: watcher.message_interval(),
             ..WatchRequest::after(self.store.name.clone(), range, watcher.position())
@@ -134,6 +163,17 @@ impl Handler {
         };
         Ok(Handled { current, action: Action::Create { id: request.watch_id, watcher, messages } })
     }
+}
+
+/// Returns a read of a watch's first key at the revision before its start, if it names one.
+fn start_probe(request: &WatchCreateRequest) -> Option<Txn> {
+    let start = u64::try_from(request.start_revision).ok().filter(|start| *start > 1)?;
+    let read = RangeRead {
+        revision: Some(start - 1),
+        keys_only: true,
+        ..RangeRead::key(request.key.clone())
+    };
+    Some(Txn { then: vec![TxnOp::Read(read)], ..Txn::default() })
 }
 
 async fn open(

@@ -1,11 +1,12 @@
-//! Tests what ends one of etcd's watches, and what does not.
+//! Tests what ends one of etcd's watches, what does not, and what one costs.
 
 use std::time::Duration;
 
 use api::limits::WATCH_STALL_TIMEOUT;
 use serde_json::json;
+use tests::scrape::Page;
 use tests::{Cluster, Options};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::link::{Link, Protocol};
 use super::{b64, number};
@@ -56,4 +57,36 @@ async fn a_watch_gets_progress_at_the_configured_interval_until_its_deadline() {
 
     let mut watch = link.open("Watch", &json!({}), &[("grpc-timeout", "2S")]).await;
     assert_eq!(watch.next().await["code"], tonic::Code::DeadlineExceeded as i32);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_from_the_past_costs_one_linearizable_read() {
+    const WATCHES: u32 = 50;
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let client = &cluster.node(0).client;
+    let link = Link::connect(Protocol::Grpc, client.base(), &cluster.ca).await;
+    let reads = async || {
+        let page = Page::parse(&client.page("/metrics").await.unwrap().text());
+        page.value(r#"rdb_read_index_duration_seconds_count{group="1"}"#)
+    };
+    let written = number(&link.call("Put", &json!({"key": b64("k")})).await["header"]["revision"]);
+
+    // This watch keeps the feed running, which confirms its leader once a second.
+    let mut stream = link.open("Watch", &json!({"create_request": {"key": b64("k")}}), &[]).await;
+    assert_eq!(stream.next().await["created"], true);
+
+    let started = Instant::now();
+    let before = reads().await;
+    for id in 1..=WATCHES {
+        let create = json!({"key": b64("k"), "start_revision": written, "watch_id": id});
+        stream.send(json!({"create_request": create})).await;
+        assert_eq!(stream.next().await["created"], true);
+        assert_eq!(number(&stream.next().await["events"][0]["kv"]["mod_revision"]), written);
+        stream.send(json!({"cancel_request": {"watch_id": id}})).await;
+        assert_eq!(stream.next().await["canceled"], true);
+    }
+
+    let extra = reads().await - before - f64::from(WATCHES);
+    let background = 10.0 + 3.0 * started.elapsed().as_secs_f64();
+    assert!((0.0..background).contains(&extra), "{extra} further reads");
 }
