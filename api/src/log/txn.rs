@@ -189,25 +189,31 @@ impl Txn {
         if succeeded { &self.then } else { &self.otherwise }
     }
 
-    /// This transaction and all that are nested in either of its branches.
-    pub fn with_nested(&self) -> Vec<&Self> {
-        let (mut all, mut next) = (vec![self], 0);
-        while let Some(&txn) = all.get(next) {
-            let ops = txn.then.iter().chain(&txn.otherwise);
-            all.extend(ops.filter_map(|op| if let TxnOp::Txn(it) = op { Some(it) } else { None }));
+    /// This transaction and all that are nested in either of its branches. Every request calls this
+    /// many times, so it allocates only for nested ones.
+    fn with_nested(&self) -> impl Iterator<Item = &Self> {
+        let mut nested = Vec::from_iter(self.children());
+        let mut next = 0;
+        while let Some(&txn) = nested.get(next) {
+            nested.extend(txn.children());
             next += 1;
         }
-        all
+        std::iter::once(self).chain(nested)
+    }
+
+    fn children(&self) -> impl Iterator<Item = &Self> {
+        let ops = self.then.iter().chain(&self.otherwise);
+        ops.filter_map(|op| if let TxnOp::Txn(nested) = op { Some(nested) } else { None })
     }
 
     /// The operations of both branches, at any depth.
     pub fn all_ops(&self) -> impl Iterator<Item = &TxnOp> {
-        self.with_nested().into_iter().flat_map(|txn| txn.then.iter().chain(&txn.otherwise))
+        self.with_nested().flat_map(|txn| txn.then.iter().chain(&txn.otherwise))
     }
 
     /// The compares, at any depth.
     pub fn all_compares(&self) -> impl Iterator<Item = &Compare> {
-        self.with_nested().into_iter().flat_map(|txn| &txn.compare)
+        self.with_nested().flat_map(|txn| &txn.compare)
     }
 
     /// The keys that its compares and operations name singly, not as part of a range.

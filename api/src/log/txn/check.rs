@@ -54,9 +54,7 @@ struct Changes<'t> {
 impl Txn {
     /// The number of its operations or of its compares, whichever is larger.
     pub(crate) fn width(&self) -> usize {
-        let all = self.with_nested();
-        let ops: usize = all.iter().map(|txn| txn.then.len() + txn.otherwise.len()).sum();
-        ops.max(all.iter().map(|txn| txn.compare.len()).sum())
+        self.all_ops().count().max(self.all_compares().count())
     }
 
     /// Checks the rules that are part of the log format.
@@ -66,7 +64,7 @@ impl Txn {
 
     fn check_up_to(&self, ops_max: usize) -> Result<(), InvalidTxn> {
         // The outcome has a byte for each nested transaction, and must be kept whole for retries.
-        let nested = self.with_nested().len() - 1;
+        let nested = self.with_nested().count() - 1;
         if self.width() > ops_max || nested > TXN_OPS_MAX {
             return Err(InvalidTxn::TooManyOps);
         }
