@@ -216,6 +216,17 @@ impl Action {
         }
     }
 
+    /// Estimates the encoded size, so that a buffer rarely has to grow after it has the values.
+    pub(crate) fn size_hint(&self) -> usize {
+        /// The tags, lengths and numbers of one operation or compare.
+        const PART_BYTES: usize = 48;
+
+        match self {
+            Self::Txn(txn) => txn.bytes() + 2 * txn.width() * PART_BYTES,
+            _ => self.operation().map_or(0, Operation::size) + PART_BYTES,
+        }
+    }
+
     /// Hashes what the client asked for, to tell a retry from a reused request id. It leaves out
     /// whatever a node chooses, so that retries through other nodes agree.
     pub fn fingerprint(&self, collection: &str) -> Fingerprint {
@@ -226,7 +237,11 @@ impl Action {
             Self::Write { operation, lifetime, .. } => {
                 (operation.fingerprint(collection).0, *lifetime).to_bytes()
             }
-            Self::Txn(txn) => Self::Txn(txn.clone().with_append_limit(0)).to_bytes(),
+            Self::Txn(txn) => {
+                let mut asked = BytesMut::with_capacity(self.size_hint());
+                Self::Txn(txn.clone().with_append_limit(0)).put(&mut asked);
+                asked.freeze()
+            }
             Self::Lease(LeaseOp::Grant { id, ttl_ms, .. }) => {
                 let (id, ttl_ms) = (*id, *ttl_ms);
                 Self::Lease(LeaseOp::Grant { id, ttl_ms, owner: String::new() }).to_bytes()

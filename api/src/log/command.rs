@@ -168,8 +168,7 @@ impl Header {
 impl Command {
     /// Encodes the command for the log.
     pub fn encode(&self) -> Bytes {
-        let size = self.action.operation().map_or(0, Operation::size);
-        let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + size + 48);
+        let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + self.action.size_hint());
         self.header.encode(&mut buf);
         self.action.encode(&mut buf);
         buf.freeze()

@@ -19,7 +19,8 @@ pub trait Encode: Sized {
 
     /// Returns the encoding.
     fn to_bytes(&self) -> Bytes {
-        let mut bytes = BytesMut::new();
+        // Most values are a few numbers, for each of which an empty buffer would grow again.
+        let mut bytes = BytesMut::with_capacity(64);
         self.put(&mut bytes);
         bytes.freeze()
     }

@@ -233,7 +233,15 @@ impl Cursor {
 impl Part {
     /// Estimates the length of the part's encoding.
     pub fn bytes(&self) -> usize {
-        let rows: usize = self.rows.iter().map(|row| 16 + row.key.len() + row.value.len()).sum();
+        /// An expiry, a lineage and a lease, each with its flag.
+        const ATTRIBUTES_BYTES_MAX: usize = 9 + 17 + 9;
+
+        let row_bytes = |row: &MovedRow| {
+            let is_plain = row.attributes == Attributes::default();
+            let attributes = if is_plain { 0 } else { ATTRIBUTES_BYTES_MAX };
+            16 + attributes + row.key.len() + row.value.len()
+        };
+        let rows: usize = self.rows.iter().map(row_bytes).sum();
         1024 + rows + (Header::ENCODED_BYTES + 10) * self.requests.len()
     }
 
