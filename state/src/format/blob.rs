@@ -41,10 +41,18 @@ impl Pointer {
     /// Returns a pointer that follows those of all blobs.
     pub(crate) fn next(tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<Self> {
         let last = tables.meta.last(txn)?.and_then(|(key, _)| Self::parse(key));
-        let number = last.map_or(0, |Self([_, number @ ..])| u64::from_be_bytes(number) + 1);
+        Ok(last.map_or(Self::numbered(0), Self::successor))
+    }
+
+    pub(crate) fn successor(self) -> Self {
+        let Self([_, number @ ..]) = self;
+        Self::numbered(u64::from_be_bytes(number) + 1)
+    }
+
+    fn numbered(number: u64) -> Self {
         let mut key = [KIND_BLOB; POINTER_BYTES];
         key[1..].copy_from_slice(&number.to_be_bytes());
-        Ok(Self(key))
+        Self(key)
     }
 
     pub(crate) fn key(&self) -> &[u8] {

@@ -22,6 +22,8 @@ const BLOB_BYTES_MAX: usize = 32 << 10;
 pub(super) struct BlobWriter {
     changes: usize,
     written_bytes: usize,
+    /// The last blob that was appended, unless one was removed since. It saves a search.
+    appended: Option<Pointer>,
 }
 
 impl BlobWriter {
@@ -33,7 +35,12 @@ impl BlobWriter {
         old: Option<Pointer>,
         row: &Row<'_>,
     ) -> heed::Result<Pointer> {
-        let pointer = old.map_or_else(|| Pointer::next(tables, txn), Ok)?;
+        let pointer = match (old, self.appended) {
+            (Some(old), _) => old,
+            (None, Some(last)) => *self.appended.insert(last.successor()),
+            (None, None) => *self.appended.insert(Pointer::next(tables, txn)?),
+        };
+
         let bytes = row.stored_bytes();
         self.changes += 1;
         self.written_bytes += bytes;
@@ -48,6 +55,7 @@ impl BlobWriter {
         pointer: Pointer,
     ) -> Result<(), Fault> {
         self.changes += 1;
+        self.appended = None;
         let existed = tables.meta.delete(txn, pointer.key());
         assert!(existed.or_fault("delete blob", tables.path())?, "the blob was just read");
         Ok(())
