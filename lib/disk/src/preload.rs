@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-const READ_BYTES: usize = 256 << 10;
+const READ_BYTES: u64 = 4 << 20;
 
 /// A smaller file is not worth a thread.
 const FILE_BYTES_MIN: u64 = 16 << 20;
@@ -19,9 +20,24 @@ pub(crate) fn load(path: &Path, is_wanted: impl Fn() -> bool) -> io::Result<()> 
         return Ok(());
     }
 
-    let mut buffer = vec![0; READ_BYTES];
-    while is_wanted() && file.read(&mut buffer)? > 0 {}
+    // Linux passes pages to this device without copying them, so cached ones cost almost nothing.
+    let mut sink = null_device();
+    while is_wanted() {
+        let mut piece = (&mut file).take(READ_BYTES);
+        let bytes = match &mut sink {
+            Some(null) => io::copy(&mut piece, null)?,
+            None => io::copy(&mut piece, &mut io::sink())?,
+        };
+        if bytes == 0 {
+            break;
+        }
+    }
     Ok(())
+}
+
+fn null_device() -> Option<File> {
+    let null = File::options().write(true).open("/dev/null").ok()?;
+    null.metadata().ok()?.file_type().is_char_device().then_some(null)
 }
 
 /// Loads the file for as long as `work` runs, which reads it in any order and reports its errors.
