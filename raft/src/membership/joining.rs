@@ -23,6 +23,7 @@ use api::{ClusterId, Member, NodeId, Verdict};
 use crate::group::view::Cluster;
 use crate::identity::Adopted;
 use crate::identity::generations::Generation;
+use crate::membership::gossip::HELLO_INTERVAL;
 use crate::membership::hello::read_incarnation;
 use crate::node::Node;
 use crate::request::INTERNAL_CALL;
@@ -31,6 +32,10 @@ use crate::request::router::Router;
 /// How long a silent incarnation keeps its node name. Without this delay, two processes with the
 /// same name would keep replacing each other.
 const NAME_KEPT: Duration = Duration::from_secs(10);
+
+/// The same for one that has closed its connection, and whose address now reaches the new node. A
+/// process that has only lost its connection sends another hello within this time.
+const NAME_KEPT_AFTER_EXIT: Duration = HELLO_INTERVAL.saturating_mul(2);
 
 /// Requests a node id from the member that sent `hello`, and persists it. The error says why the
 /// node cannot join yet.
@@ -123,10 +128,14 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
         let peer =
             cluster.peer(id).ok_or_else(|| format!("the name {name} is in use by node {id}"))?;
         node.greet(&peer).await;
-        if peer.contact.absence(old.member.incarnation) < NAME_KEPT {
+
+        // The hello below checks that this address reaches the new node.
+        let has_exited = old.member.peer == member.peer && peer.contact.has_hung_up();
+        let kept_for = if has_exited { NAME_KEPT_AFTER_EXIT } else { NAME_KEPT };
+        if peer.contact.absence(old.member.incarnation) < kept_for {
             return Err(format!(
                 "{name} is node {id}, with another data directory. If that was wiped, this node \
-                 replaces it once it has been silent for {NAME_KEPT:?}; if it is still running, \
+                 replaces it once it has been silent for {kept_for:?}; if it is still running, \
                  give this node another name"
             ));
         }

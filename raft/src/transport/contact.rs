@@ -97,6 +97,12 @@ impl Contact {
         }
     }
 
+    /// Returns whether the connection of the recorded process's last hello is closed.
+    pub(crate) fn has_hung_up(&self) -> bool {
+        let history = self.history.lock();
+        history.last_call.as_ref().is_some_and(|(_, connection)| connection.strong_count() == 0)
+    }
+
     /// Records that a second process has claimed the peer's identity with this generation. Returns
     /// whether that is the highest so far.
     pub(crate) fn record_clone(&self, generation: u64) -> bool {

@@ -65,6 +65,23 @@ async fn a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_group() 
     assert_eq!(ended.code, Some(23), "the old id is back: {}", ended.output);
 }
 
+/// The old process may only be restarting, because nothing else has taken its address.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namesake_at_another_address_waits_for_the_whole_silence() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    let namesake = cluster.prepare_node(0);
+    cluster.nodes[namesake].name = cluster.node(2).name.clone();
+    cluster.set_seeds(namesake, &[namesake, 0]);
+    let (old, namesake) = (cluster.node(2), cluster.node(namesake));
+
+    // The last hello was sent up to a second earlier, and more on a busy machine.
+    let killed_at = Instant::now();
+    old.kill();
+    namesake.start();
+    assert_ne!(namesake.wait_id(READY_MAX).await, old.node_id);
+    assert!(killed_at.elapsed() > Duration::from_secs(5), "{:?}", killed_at.elapsed());
+}
+
 /// Two nodes and the wiped one would be a quorum, if it voted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_node_never_votes() {

@@ -14,7 +14,7 @@ use crate::scene::{Checked, Scene, ensure};
 const GROUPS: u32 = 3;
 
 /// Nodes that come.
-pub const ALL: [Scenario; 4] = [
+pub const ALL: [Scenario; 5] = [
     Scenario::new("join_while_one_is_dead", 3, |scene| scene.under_load(join_while_one_is_dead))
         .with_joiners(3)
         .with_replicas(5)
@@ -24,6 +24,9 @@ pub const ALL: [Scenario; 4] = [
         .with_joiners(1)
         .with_replicas(5)
         .about("A node that is wiped right after it registers gets the next id"),
+    Scenario::new("wiped_in_place", 3, |scene| scene.under_load(wiped_in_place))
+        .with_replicas(5)
+        .about("A wiped node at its old address gets an id after two missed hellos"),
     Scenario::new("one_copy_at_a_time", 3, |scene| scene.under_load(one_copy_at_a_time))
         .with_joiners(1)
         .with_replicas(5)
@@ -61,6 +64,18 @@ fn joiner_wiped(scene: &mut Scene<'_, '_>) -> Checked {
     let id = scene.id(3).map(|id| id.0);
     ensure(id == Some(5), || format!("its id is {id:?}"))?;
     scene.serves(3)
+}
+
+/// The old process has closed its connections, so the new one need not wait for ten seconds.
+fn wiped_in_place(scene: &mut Scene<'_, '_>) -> Checked {
+    scene.pass(Duration::from_secs(2))?;
+    let old_id = scene.id(2);
+    scene.testbed.wipe(2);
+
+    let waited = scene.until(CHANGE_MAX, "it has a new id", |scene| scene.id(2) > old_id)?;
+    ensure((1..6).contains(&waited.as_secs()), || format!("it has waited for {waited:?}"))?;
+    scene.quiesce()?;
+    scene.serves(2)
 }
 
 /// A slow node that every group wants gets the next replica when the last has caught up. So it

@@ -15,7 +15,7 @@ use crate::scene::{Checked, ScenarioError, Scene, ensure};
 use crate::testbed::Testbed;
 use crate::{quiescence, run};
 
-/// How long a change of members may take. A wiped node waits ten seconds for its name.
+/// How long a change of members may take. A wiped node waits up to ten seconds for its name.
 pub const CHANGE_MAX: Duration = Duration::from_secs(30);
 
 /// The timeout of a read that may be impossible to serve.
