@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use api::NodeId;
 use api::cluster::Action;
 use api::service::RequestError;
 use api::topology::{Phase, Topology};
+use api::{GroupId, NodeId};
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
 use raft::request::router::Router;
@@ -23,7 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long there must be nothing to wait for. This spans a round of hellos, after which the meta
 /// leader has seen this node. It may then give the node the replicas of a dead one, which the node
-/// cannot predict, because it has not observed that silence for long enough.
+/// cannot predict, because it has not observed that silence for long enough. A node that is
+/// assigned a data replica has been seen, so its period runs while it copies.
 const QUIET_PERIOD: Duration = Duration::from_millis(1_250);
 
 /// Waits until this node has all of its replicas and votes, and then finishes its join.
@@ -47,7 +48,8 @@ async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), Req
         let health = Health::observe(node, cluster, &topology);
         if let Some(reason) = reason_to_wait(&topology, &health, cluster.me) {
             node.join_waits_for(reason);
-            quiet_since = None;
+            let is_seen = topology.replicas_of(cluster.me).any(|(gid, _)| gid != GroupId::META);
+            quiet_since = is_seen.then(|| quiet_since.unwrap_or_else(Instant::now));
         } else if quiet_since.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD {
             node.join_waits_for("checking that its replicas are complete".to_owned());
         } else {
