@@ -8,10 +8,9 @@ use std::path::Path;
 
 use api::auth::audit::time_text;
 use api::auth::{ADMIN, Token, TokenHash};
-use api::backup::BackupId;
 use api::moves::Part;
 use archive::{ErrorKind, Input, S3Options, Source};
-use backup::{Reader, Summary};
+use backup::{Reader, Summary, Verified};
 use cli::backup::SourceArgs;
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};
@@ -33,7 +32,7 @@ const BATCH_BYTES: usize = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct Restore {
     source: Source,
-    summary: Summary,
+    verified: Verified,
     tokens: Tokens,
 }
 
@@ -66,20 +65,20 @@ pub(crate) fn run(mut config: Config, source: Source, tokens: Tokens) -> Result<
     if !initial.is_empty() && !initial.contains(&config.node.name) {
         return Err(Failure::usage("run the restore on a node in cluster.initial_members"));
     }
-    let summary = verify(&source)?;
-    let Summary { id, cluster, taken_ms, rows, .. } = summary;
+    let verified = verify(&source)?;
+    let Summary { id, cluster, taken_ms, rows, .. } = verified.summary;
     let taken = time_text(taken_ms);
     output::progress(format_args!("restoring {rows} rows of cluster {cluster} as of {taken}"));
     config.node.restoring = Some(id);
     config.stay_down = false;
-    Ok(node::run(config, Some(Restore { source, summary, tokens })))
+    Ok(node::run(config, Some(Restore { source, verified, tokens })))
 }
 
 /// Reads and verifies the whole backup. Call this before writing anything.
-pub(crate) fn verify(source: &Source) -> Result<Summary, Failure> {
+pub(crate) fn verify(source: &Source) -> Result<Verified, Failure> {
     let mut progress = output::progress_lines();
     let report = |rows| progress.count(|| format!("verified {rows} rows"));
-    backup::verify(source.open()?, report).map_err(|error| unusable(source, &error))
+    Verified::read(source.open()?, report).map_err(|error| unusable(source, &error))
 }
 
 fn unusable(source: &Source, error: &backup::Error) -> Failure {
@@ -105,10 +104,10 @@ impl From<archive::Error> for Failure {
     }
 }
 
-/// Opens the verified backup `id` for its second pass.
-fn reopen(source: &Source, id: BackupId) -> Result<Reader<Input>, Failure> {
-    let reader = Reader::open(source.open()?).map_err(|error| unusable(source, &error))?;
-    if reader.manifest.id != id {
+/// Opens a verified backup for its second pass.
+fn reopen(source: &Source, verified: &Verified) -> Result<Reader<Input>, Failure> {
+    let reader = verified.reopen(source.open()?).map_err(|error| unusable(source, &error))?;
+    if reader.manifest.id != verified.summary.id {
         return Err(Failure::refused(format!("{source} changed after it was verified")));
     }
     Ok(reader)
@@ -117,10 +116,11 @@ fn reopen(source: &Source, id: BackupId) -> Result<Reader<Input>, Failure> {
 impl Restore {
     /// Streams the backup into this node's cluster.
     pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
-        let Self { source, summary: Summary { id, rows, .. }, tokens } = self;
+        let Self { source, verified, tokens } = self;
+        let rows = verified.summary.rows;
         // Unlike a blocking task, a thread that waits for a stalled store does not delay the exit.
         let (opened, reader) = oneshot::channel();
-        std::thread::spawn(move || drop(opened.send(reopen(&source, id))));
+        std::thread::spawn(move || drop(opened.send(reopen(&source, &verified))));
         let reader = reader.await.map_err(Failure::cannot("open the backup"))??;
         let mut manifest = reader.manifest.clone();
         let extension = reader.extension.clone();

@@ -1,4 +1,4 @@
-//! Computes a backup's SHA-256 beside its compression, which takes about as long.
+//! Computes the SHA-256 of a backup or an etcd snapshot, while another thread encodes it.
 
 use std::io;
 use std::sync::mpsc::{self, SyncSender};
@@ -6,9 +6,6 @@ use std::thread;
 
 use bytes::Bytes;
 use ring::digest::{Context, Digest, SHA256};
-
-/// How many pieces may wait for the thread. A frame and its length are two.
-const QUEUED_MAX: usize = 4;
 
 /// A hash that runs on its own thread. The thread ends when this is dropped.
 pub(crate) struct Hasher(SyncSender<Job>);
@@ -19,8 +16,14 @@ enum Job {
 }
 
 impl Hasher {
-    pub(crate) fn start() -> io::Result<Self> {
-        let (sender, jobs) = mpsc::sync_channel(QUEUED_MAX);
+    /// Starts a hash that lags by at most two frames, each of which comes with its length.
+    pub(crate) fn for_frames() -> io::Result<Self> {
+        Self::start(4)
+    }
+
+    /// Starts a hash for which at most `queued_max` pieces may wait.
+    pub(crate) fn start(queued_max: usize) -> io::Result<Self> {
+        let (sender, jobs) = mpsc::sync_channel(queued_max);
         thread::Builder::new().name("backup-hash".to_owned()).spawn(move || {
             let mut context = Context::new(&SHA256);
             for job in jobs {

@@ -6,7 +6,7 @@
 //! may be interleaved. The last part of each shard carries the row and byte counts that its parts
 //! must add up to.
 //!
-//! Only one frame is held at a time, so memory use does not grow with the number of rows.
+//! Only a few frames are held at a time, so memory use does not grow with the number of rows.
 //!
 //! [`first_version()`] and [`ShardTimes`] say where versions and TTLs continue after a restore.
 //!
@@ -14,6 +14,7 @@
 //!
 //! * Y1: writing or reading a file only succeeds if it contains every shard once and completely.
 
+mod compressor;
 mod download;
 pub mod etcd;
 mod first_version;
@@ -33,7 +34,7 @@ use serde::{Deserialize, Serialize};
 
 pub use download::Download;
 pub use first_version::{began_with_restore, first_version};
-pub use reader::{Reader, verify};
+pub use reader::{Reader, Verified, verify};
 pub use shard_times::ShardTimes;
 pub use writer::Writer;
 

@@ -8,6 +8,7 @@ use api::backup::{Extension, Manifest};
 use api::moves::Part;
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::hasher::Hasher;
 use crate::tally::Tally;
@@ -33,28 +34,60 @@ pub struct Reader<R> {
 
 struct Stream<R> {
     packed: GzDecoder<R>,
-    hash: Hasher,
+    check: Check,
+    /// A fast checksum of the bytes that the SHA-256 covers.
+    checksum: Box<Xxh3Default>,
+}
+
+/// What shows that the file is intact.
+enum Check {
+    Sha256(Hasher),
+    /// It has the checksum of an earlier pass, which has verified the SHA-256.
+    Unchanged(u128),
+}
+
+/// A backup that was read to its end, and is intact.
+#[derive(Debug)]
+pub struct Verified {
+    /// Its contents.
+    pub summary: Summary,
+    checksum: u128,
 }
 
 /// Reads and verifies a whole backup, calling `progress` with the number of rows read so far.
-pub fn verify(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Summary, Error> {
-    let mut reader = Reader::open(from)?;
-    while reader.part()?.is_some() {
-        progress(reader.rows());
+pub fn verify(from: impl BufRead, progress: impl FnMut(u64)) -> Result<Summary, Error> {
+    Ok(Verified::read(from, progress)?.summary)
+}
+
+impl Verified {
+    /// Does the same as [`verify`], for a backup that will be read again.
+    pub fn read(from: impl BufRead, mut progress: impl FnMut(u64)) -> Result<Self, Error> {
+        let mut reader = Reader::open(from)?;
+        while reader.part()?.is_some() {
+            progress(reader.rows());
+        }
+        Ok(Self { summary: reader.tally.finish()?, checksum: reader.stream.checksum.digest128() })
     }
-    reader.tally.finish()
+
+    /// Reads the same backup again. That costs less, because it only checks for changes.
+    pub fn reopen<R: BufRead>(&self, from: R) -> Result<Reader<R>, Error> {
+        Reader::open_with(from, Check::Unchanged(self.checksum))
+    }
 }
 
 impl<R: BufRead> Reader<R> {
     /// Reads the header and the manifest.
-    pub fn open(mut from: R) -> Result<Self, Error> {
+    pub fn open(from: R) -> Result<Self, Error> {
+        Self::open_with(from, Check::Sha256(Hasher::for_frames().map_err(Error::Io)?))
+    }
+
+    fn open_with(mut from: R, check: Check) -> Result<Self, Error> {
         let start = from.fill_buf().map_err(unreadable)?;
         if !start.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
             return Err(identify(start));
         }
 
-        let hash = Hasher::start().map_err(Error::Io)?;
-        let mut stream = Stream { packed: GzDecoder::new(from), hash };
+        let mut stream = Stream { packed: GzDecoder::new(from), check, checksum: Box::default() };
         for expected in MAGIC {
             let mut start = stream.array::<1>()?.to_vec();
             if start != [*expected] {
@@ -85,16 +118,7 @@ impl<R: BufRead> Reader<R> {
         if !encoded.is_empty() {
             return self.tally.take(encoded).map(Some);
         }
-        let hash = self.stream.hash.digest();
-        if self.stream.array::<32>()? != hash.as_ref() {
-            return Err(damaged("SHA-256 checksum mismatch"));
-        }
-        let packed = &mut self.stream.packed;
-        if packed.read(&mut [0]).map_err(unreadable)? > 0
-            || !packed.get_mut().fill_buf().map_err(unreadable)?.is_empty()
-        {
-            return Err(damaged("unexpected bytes after the end"));
-        }
+        self.stream.end()?;
         self.tally.finish().map(|_| None)
     }
 }
@@ -103,7 +127,7 @@ impl<R: BufRead> Stream<R> {
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let mut bytes = [0; N];
         self.packed.read_exact(&mut bytes).map_err(unreadable)?;
-        self.hash.update(Bytes::copy_from_slice(&bytes));
+        self.hash(&Bytes::copy_from_slice(&bytes));
         Ok(bytes)
     }
 
@@ -117,8 +141,37 @@ impl<R: BufRead> Stream<R> {
         let mut encoded = Vec::with_capacity(reserved);
         (&mut self.packed).take(length).read_to_end(&mut encoded).map_err(unreadable)?;
         let encoded = Bytes::from(encoded);
-        self.hash.update(encoded.clone());
+        self.hash(&encoded);
         if encoded.len() as u64 == length { Ok(encoded) } else { Err(Error::Cut) }
+    }
+
+    fn hash(&mut self, bytes: &Bytes) {
+        self.checksum.update(bytes);
+        if let Check::Sha256(hasher) = &self.check {
+            hasher.update(bytes.clone());
+        }
+    }
+
+    /// Reads the SHA-256 and the end of the file, and checks everything before them.
+    fn end(&mut self) -> Result<(), Error> {
+        let mut stored = [0; 32];
+        self.packed.read_exact(&mut stored).map_err(unreadable)?;
+        match &self.check {
+            Check::Sha256(hasher) if stored != hasher.digest().as_ref() => {
+                return Err(damaged("SHA-256 checksum mismatch"));
+            }
+            Check::Unchanged(checksum) if *checksum != self.checksum.digest128() => {
+                return Err(damaged("it has changed since it was verified"));
+            }
+            Check::Sha256(_) | Check::Unchanged(_) => {}
+        }
+
+        if self.packed.read(&mut [0]).map_err(unreadable)? > 0
+            || !self.packed.get_mut().fill_buf().map_err(unreadable)?.is_empty()
+        {
+            return Err(damaged("unexpected bytes after the end"));
+        }
+        Ok(())
     }
 }
 

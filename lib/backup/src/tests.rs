@@ -90,6 +90,23 @@ fn a_file_gives_back_its_parts() {
 }
 
 #[test]
+fn a_second_pass_fails_if_a_value_has_changed_since_the_first() {
+    let mut bytes = unpacked();
+    let verified = Verified::read(&packed(&bytes)[..], |_| {}).unwrap();
+    let count_parts = |bytes: &[u8]| {
+        let file = packed(bytes);
+        let mut reader = verified.reopen(&file[..]).unwrap();
+        std::iter::from_fn(|| reader.part().transpose()).try_fold(0, |n, part| part.map(|_| n + 1))
+    };
+    assert_eq!(count_parts(&bytes).unwrap(), 1 + 1_024);
+
+    let value_at = bytes.windows(5).rposition(|window| window == b"value").unwrap();
+    bytes[value_at] ^= 1;
+    let error = count_parts(&bytes).unwrap_err().to_string();
+    assert!(error.contains("changed since it was verified"), "{error}");
+}
+
+#[test]
 fn format_2_keeps_settings_and_system_rows_but_reports_only_user_rows() {
     let (parts, extension) = (parts_with(RowKind::Lease), ordered("c"));
     let file = written_with(&parts, Some(&extension)).unwrap();

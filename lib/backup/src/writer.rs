@@ -1,21 +1,24 @@
 //! Writes a backup from a manifest and frames, applying the same checks as the reader.
 
 use std::io::Write;
+use std::thread;
 
 use api::backup::{Extension, LAST_FRAME, Manifest};
 use api::codec::Reader;
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 
+use crate::compressor::Compressor;
 use crate::hasher::Hasher;
 use crate::tally::Tally;
 use crate::{Error, MAGIC, Summary, damaged};
 
+/// More threads would only wait for the download and the hash.
+const THREADS_MAX: usize = 4;
+
 /// A streaming writer of a backup file. Readers reject the file as truncated unless
 /// [`Writer::finish`] was called.
 pub struct Writer<W: Write> {
-    packed: GzEncoder<W>,
+    packed: Compressor<W>,
     hash: Hasher,
     tally: Tally,
 }
@@ -23,9 +26,9 @@ pub struct Writer<W: Write> {
 impl<W: Write> Writer<W> {
     /// Writes the header and the manifest. The file has format 2 if there is an extension.
     pub fn begin(to: W, manifest: &Manifest, extension: Option<&Extension>) -> Result<Self, Error> {
-        let packed = GzEncoder::new(to, Compression::fast());
+        let packed = Compressor::begin(to).map_err(Error::Io)?;
         let tally = Tally::new(manifest, extension)?;
-        let hash = Hasher::start().map_err(Error::Io)?;
+        let hash = Hasher::for_frames().map_err(Error::Io)?;
         let mut writer = Self { packed, hash, tally };
         writer.write(&Bytes::from_static(MAGIC))?;
         writer.write(&vec![writer.tally.summary.format].into())?;
@@ -34,6 +37,14 @@ impl<W: Write> Writer<W> {
             writer.frame(&serde_json::to_vec(extension).map_err(damaged)?.into())?;
         }
         Ok(writer)
+    }
+
+    /// Compresses on several cores instead of one. A node leaves its cores to its clients.
+    #[must_use]
+    pub fn on_all_cores(mut self) -> Self {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        self.packed.threads_max = cores.min(THREADS_MAX);
+        self
     }
 
     /// Appends complete frames. Returns whether they include the last frame of their sequence.
@@ -59,8 +70,8 @@ impl<W: Write> Writer<W> {
     pub fn finish(mut self) -> Result<Summary, Error> {
         let summary = self.tally.finish()?;
         self.write(&Bytes::from_static(&LAST_FRAME))?;
-        self.packed.write_all(self.hash.digest().as_ref()).map_err(Error::Io)?;
-        self.packed.finish().and_then(|mut to| to.flush()).map_err(Error::Io)?;
+        self.packed.write(self.hash.digest().as_ref()).map_err(Error::Io)?;
+        self.packed.finish().map_err(Error::Io)?;
         Ok(summary)
     }
 
@@ -72,6 +83,6 @@ impl<W: Write> Writer<W> {
 
     fn write(&mut self, bytes: &Bytes) -> Result<(), Error> {
         self.hash.update(bytes.clone());
-        self.packed.write_all(bytes).map_err(Error::Io)
+        self.packed.write(bytes).map_err(Error::Io)
     }
 }

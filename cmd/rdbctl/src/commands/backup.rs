@@ -207,7 +207,8 @@ fn write(
 ) -> Result<Summary, backup::Error> {
     let mut encryptor =
         Encryptor::new(BufWriter::new(to), recipients).map_err(backup::Error::Io)?;
-    let mut file = Writer::begin(&mut encryptor, &backup.manifest, backup.extension.as_ref())?;
+    let extension = backup.extension.as_ref();
+    let mut file = Writer::begin(&mut encryptor, &backup.manifest, extension)?.on_all_cores();
     while let Some(frames) = chunks.blocking_recv() {
         file.add(frames)?;
         rows.send_replace(file.rows());
