@@ -107,7 +107,7 @@ pub(in crate::backup) async fn start(
     let source = CollectionView { view, shard, collection };
     let Reply { revision, found, .. } = source.read(Read::Stats).map_err(unavailable)?;
     let ReadOutput::Stats(stats) = found else { unreachable!("a result matches its read") };
-    let writer = SnapshotWriter::new(revision, &stats);
+    let writer = SnapshotWriter::new(revision, &stats).map_err(unavailable)?;
     let file_bytes = writer.file_bytes();
     let slot = spools.etcd_slots.take(Slot { collection, file_bytes });
     let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are running"))?;

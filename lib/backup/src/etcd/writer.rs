@@ -1,20 +1,25 @@
 //! Encodes a store as a snapshot of an etcd that was just compacted.
 
+use std::io;
+
 use api::query::Stats;
 use api::row::{LeaseId, Row};
 use api::wire::etcd::KeyValue;
 use bbolt::BucketSize;
 use bytes::Bytes;
 use prost::Message;
-use ring::digest::{self, SHA256};
 
 use super::{COMPACTIONS, KEYS, LEASES, LeaseRecord, META, REVISION_BYTES, encode_revision};
+use crate::hasher::Hasher;
 
 /// etcd takes the page size from the file, whatever its machine's is.
 const PAGE_BYTES: usize = 4096;
 
 /// The size of the pieces in which etcd sends a snapshot.
 const BLOB_BYTES: usize = 32 << 10;
+
+/// How far the hash may lag behind: enough to keep it busy while the blobs are written.
+const UNHASHED_BLOBS_MAX: usize = 64;
 
 /// The empty buckets that sort before `key`, and those between `lease` and `meta`. etcd's tools
 /// expect them to exist.
@@ -37,12 +42,12 @@ pub struct SnapshotWriter {
     rows_in_revision: u64,
     taken_bytes: u64,
     /// `None` once the digest was taken.
-    hasher: Option<digest::Context>,
+    hasher: Option<Hasher>,
 }
 
 impl SnapshotWriter {
     /// Starts the snapshot of a store with this revision and size.
-    pub fn new(revision: u64, stats: &Stats) -> Self {
+    pub fn new(revision: u64, stats: &Stats) -> io::Result<Self> {
         let mut buckets = vec![BucketSize::default(); FIRST_BUCKETS.len() + MEMBER_BUCKETS.len()];
         let meta_bytes = COMPACTIONS.iter().map(|key| (key.len() + REVISION_BYTES) as u64).sum();
         buckets.extend([
@@ -52,8 +57,8 @@ impl SnapshotWriter {
         ]);
         let mut file = bbolt::Writer::new(PAGE_BYTES, &buckets);
         FIRST_BUCKETS.iter().for_each(|name| file.end_bucket(name.as_bytes()));
-        let hasher = Some(digest::Context::new(&SHA256));
-        Self { file, revision, row_revision: 0, rows_in_revision: 0, taken_bytes: 0, hasher }
+        let hasher = Some(Hasher::start(UNHASHED_BLOBS_MAX)?);
+        Ok(Self { file, revision, row_revision: 0, rows_in_revision: 0, taken_bytes: 0, hasher })
     }
 
     /// The length of the snapshot without its SHA-256.
@@ -98,10 +103,10 @@ impl SnapshotWriter {
     /// Returns the next piece of the snapshot, if one is ready. The last piece is the SHA-256.
     pub fn next_blob(&mut self) -> Option<Bytes> {
         if self.taken_bytes == self.file_bytes() {
-            return Some(Bytes::copy_from_slice(self.hasher.take()?.finish().as_ref()));
+            return Some(Bytes::copy_from_slice(self.hasher.take()?.digest().as_ref()));
         }
         let blob = self.file.take(BLOB_BYTES);
-        self.hasher.as_mut()?.update(&blob);
+        self.hasher.as_ref()?.update(blob.clone());
         self.taken_bytes += blob.len() as u64;
         (!blob.is_empty()).then_some(blob)
     }
