@@ -12,6 +12,8 @@
 //!
 //! * Y3: a cluster that is bootstrapped from a backup serves nothing until the restore is complete.
 
+mod sender;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,7 @@ use backup::{ShardTimes, first_version};
 use state::MetaState;
 use state::data::moves::Stage;
 
+use self::sender::{Batch, PartSender};
 use super::{client, leader, unavailable};
 use crate::Control;
 use crate::sharding::lifecycle;
@@ -72,8 +75,7 @@ struct Load {
     imported: u64,
     /// The last parts that this run has produced, which are yet to be sent.
     unsent: Vec<Bytes>,
-    /// Whether parts that were sent together have timed out, after which they are sent singly.
-    is_slow: bool,
+    sender: PartSender,
     // The fields of the move's `End`, accumulated over the group's shards.
     floors_ms: [u64; 2],
     sequences: BTreeMap<ShardId, u64>,
@@ -91,7 +93,7 @@ impl Control {
         extension: Option<&Extension>,
         parts: mpsc::Receiver<Result<Vec<Part>, String>>,
     ) -> Result<(), String> {
-        let cluster = &*loop {
+        let cluster = &loop {
             let is_bootstrapped =
                 |it: &Cluster| it.meta().is_ok_and(|meta| meta.cluster().is_some());
             match self.node.groups.cluster().filter(|it| is_bootstrapped(it)) {
@@ -123,7 +125,7 @@ impl Control {
         for load in &mut loads {
             let end = Some(load.end(sequence, times.at(clock_ms(cluster)?, load.shards)));
             load.queue(Part { time_ms, end, ..Part::default() });
-            self.send_parts(cluster, load).await?;
+            load.flush().await?;
             let epoch = meta.shards_of(load.gid).first().map(|it| it.1).unwrap_or_default();
             let activate = Content::Move(MOVE, MoveOp::Activate(epoch));
             if self.send(cluster, load.gid, activate).await? != u64::MAX {
@@ -148,39 +150,17 @@ impl Control {
                     // An import would advance group time too, but expire the dedup items before it.
                     let skip = Content::SkipTime { to_ms: part.time_ms };
                     for load in &mut *loads {
-                        self.send_parts(cluster, load).await?;
+                        load.flush().await?;
                         self.send(cluster, load.gid, skip.clone()).await?;
                     }
                 }
                 times.add(&part);
                 loads.iter_mut().for_each(|load| load.queue_share(&part));
             }
-            try_join_all(loads.iter_mut().map(|load| self.send_parts(cluster, load))).await?;
+            try_join_all(loads.iter_mut().map(Load::send)).await?;
         }
+        try_join_all(loads.iter_mut().map(Load::flush)).await?;
         Ok(times)
-    }
-
-    /// Sends a group's queued parts together. Those that it has not imported by then follow singly.
-    async fn send_parts(&self, cluster: &Cluster, load: &mut Load) -> Result<(), String> {
-        let unsent = std::mem::take(&mut load.unsent);
-        let Some((first, following)) = unsent.split_first() else { return Ok(()) };
-
-        let mut imported = 0;
-        if !load.is_slow && unsent.iter().map(Bytes::len).sum::<usize>() <= ENTRY_BYTES_MAX {
-            let together = self.call_leader(cluster, load.gid, first, following);
-            match timeout(INTERNAL_CALL.timeout, together).await {
-                Ok(result) => imported = result.unwrap_or(0),
-                Err(_elapsed) => load.is_slow = true,
-            }
-        }
-
-        let first_number = load.parts + 1 - unsent.len() as u64;
-        for (number, part) in (first_number..).zip(&unsent) {
-            if number > imported {
-                imported = self.send_encoded(cluster, load.gid, part).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Returns the sequence that all shards jump to. The first run of a restore to get here chooses
@@ -200,7 +180,7 @@ impl Control {
 
     async fn begin_load(
         &self,
-        cluster: &Cluster,
+        cluster: &Arc<Cluster>,
         meta: &MetaState,
         gid: GroupId,
         shards: ShardSet,
@@ -211,17 +191,8 @@ impl Control {
         let imported =
             self.send(cluster, gid, Content::Move(MOVE, MoveOp::Receive(shards))).await?;
         let (unsent, floors_ms, sequences, counts) = Default::default();
-        Ok(Load {
-            gid,
-            shards,
-            parts: 0,
-            imported,
-            unsent,
-            is_slow: false,
-            floors_ms,
-            sequences,
-            counts,
-        })
+        let sender = PartSender::new(self.shared(), Arc::clone(cluster), gid);
+        Ok(Load { gid, shards, parts: 0, imported, unsent, sender, floors_ms, sequences, counts })
     }
 
     /// Commits a step in the meta group, and waits until this node has applied it. The verdict is
@@ -317,6 +288,18 @@ fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore
 }
 
 impl Load {
+    /// Sends the queued parts, and waits until more may follow.
+    async fn send(&mut self) -> Result<(), String> {
+        let parts = std::mem::take(&mut self.unsent);
+        self.sender.send(Batch { after: self.parts - parts.len() as u64, parts }).await
+    }
+
+    /// Sends the queued parts, and waits until the group has imported all parts.
+    async fn flush(&mut self) -> Result<(), String> {
+        self.send().await?;
+        self.sender.flush().await
+    }
+
     /// Queues this group's share of `part`, unless that is empty.
     fn queue_share(&mut self, part: &Part) {
         let shards = self.shards;

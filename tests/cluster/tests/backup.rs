@@ -6,6 +6,7 @@ pub(crate) mod coordination;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -170,36 +171,63 @@ async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
-    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+/// Restores the backup `file` on the first node.
+const RESTORE: &str = "rdb restore file --config cluster/node-0.toml --cluster-founding-delay 0s";
+
+/// Backs up and wipes a cluster, and starts its restore. Returns when some parts are imported, with
+/// the restore's process and the hash of the rows.
+async fn begin_restore(cluster: &mut Cluster) -> (Child, String) {
     // Random values do not compress, so the backup has many parts.
     let rows = "head -c 30000000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
     cluster.shell(&format!("(echo key,value; {rows}) | rdbctl import -c big")).ok();
     let sum = cluster.shell("rdbctl backup file >&2 && rdbctl export | sha256sum").ok();
     cluster.kill_all();
     cluster.nodes.iter().for_each(tests::Node::wipe);
+
     cluster.nodes[1..].iter().for_each(tests::Node::start);
-    let restore = "rdb restore file --config cluster/node-0.toml --cluster-founding-delay 0s";
-    let mut first = tests::shell::program(cluster.root(), "rdb");
-    let first = first.args(restore.split(' ').skip(1)).stderr(std::process::Stdio::null());
-    let mut first = first.spawn().unwrap();
+    let mut restore = tests::shell::program(cluster.root(), "rdb");
+    let restore = restore.args(RESTORE.split(' ').skip(1)).stderr(Stdio::null()).spawn().unwrap();
     until("some parts", WAIT_MAX, async || {
         let status = cluster.node(1).status().await?;
         status.group(1).filter(|it| it.applied > 10).map(drop).ok_or(format!("{status:?}"))
     })
     .await;
+    (restore, sum)
+}
+
+/// Without a majority, the batches in flight time out, and their parts are repeated.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_outlasts_the_loss_of_both_other_nodes() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    let (mut restore, sum) = begin_restore(&mut cluster).await;
+
+    cluster.nodes[1..].iter().for_each(tests::Node::kill);
+    tokio::time::sleep(api::limits::REQUEST_TIMEOUT_DEFAULT + Duration::from_secs(1)).await;
+    cluster.nodes[1..].iter().for_each(tests::Node::start);
+
+    let status = until("the end of the restore", WAIT_MAX, || {
+        std::future::ready(restore.try_wait().unwrap().ok_or("it runs".to_owned()))
+    });
+    assert!(status.await.success());
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    assert_eq!(cluster.shell("rdbctl export | sha256sum").ok(), sum);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
+    let (mut first, sum) = begin_restore(&mut cluster).await;
     first.kill().and_then(|()| first.wait()).unwrap();
     for path in ["/v1/kv/big/1", "/v1/kv/big/1?consistency=stale", "/v1/kv/big"] {
         let response = cluster.node(1).client.page(path).await.unwrap();
         assert_eq!(response.header("rdb-error"), "not_ready", "{response:?}");
     }
-    cluster.shell(restore).ok();
+    cluster.shell(RESTORE).ok();
     cluster.node(0).start_ready(WAIT_MAX).await;
     assert_eq!(cluster.shell("rdbctl export | sha256sum").ok(), sum);
     cluster.node(0).terminate();
     cluster.shell("rdbctl put big 1 later").ok();
-    cluster.shell(restore).fails(22, "");
+    cluster.shell(RESTORE).fails(22, "");
     assert_eq!(cluster.library().get("big", "1").await.unwrap().unwrap().value.unwrap(), "later");
 }
 
