@@ -23,6 +23,10 @@ use crate::{node, output};
 /// The error message of an interrupted restore.
 pub(crate) const UNFINISHED: &str = "the restore is incomplete; rerun the command to resume it";
 
+/// The advice after a backup has changed between the two passes.
+const START_OVER: &str = "damaged rows may be imported already, so empty the data directories of \
+                          all nodes, and restore again";
+
 /// Parts are imported in batches, which share round trips and log syncs. A batch is full with this
 /// many parts, or bytes of values.
 const BATCH_PARTS: usize = 8;
@@ -150,6 +154,7 @@ fn read_parts(mut reader: Reader<Input>, all: u64, to: &mpsc::Sender<Result<Vec<
         let part = match reader.part() {
             Ok(Some(part)) => part,
             Ok(None) => break Ok(batch),
+            Err(error @ backup::Error::Damaged(_)) => break Err(format!("{error}; {START_OVER}")),
             Err(error) => break Err(format!("{error}; {UNFINISHED}")),
         };
         bytes += part.rows.iter().map(|row| row.value.len()).sum::<usize>();

@@ -60,6 +60,10 @@ const OUTDATED: &str = "a node of the new cluster runs an older release; upgrade
 const NOT_AWAITED: &str = "the cluster is restoring another backup, or has finished its restore; \
                            run `rdb restore` on one node only, and start this one with `rdb node`";
 
+const MISMATCH: &str = "the restored rows do not match the digests in the backup; empty the data \
+                        directories of all nodes, and restore again, from another backup if this \
+                        error repeats";
+
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often a warning is logged while a step keeps failing.
@@ -93,14 +97,7 @@ impl Control {
         extension: Option<&Extension>,
         parts: mpsc::Receiver<Result<Vec<Part>, String>>,
     ) -> Result<(), String> {
-        let cluster = &loop {
-            let is_bootstrapped =
-                |it: &Cluster| it.meta().is_ok_and(|meta| meta.cluster().is_some());
-            match self.node.groups.cluster().filter(|it| is_bootstrapped(it)) {
-                Some(cluster) => break cluster,
-                None => sleep(RETRY_PAUSE).await,
-            }
-        };
+        let cluster = &self.wait_for_bootstrap().await;
         // The version is lower if a node of an older release has bootstrapped the cluster.
         if meta_state(cluster)?.topology.cluster_version < version::KEPT_IDS {
             return Err(OUTDATED.to_owned());
@@ -133,6 +130,26 @@ impl Control {
             }
         }
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
+    }
+
+    /// Waits until the cluster is bootstrapped, for which all its nodes must run this release.
+    async fn wait_for_bootstrap(&self) -> Arc<Cluster> {
+        let mut reported = Instant::now();
+        loop {
+            if let Some(cluster) = self.node.groups.cluster() {
+                if cluster.meta().is_ok_and(|meta| meta.cluster().is_some()) {
+                    return cluster;
+                }
+
+                let nodes = cluster.outdated(version::LATEST).join(", ");
+                if !nodes.is_empty() && reported.elapsed() > REPORT_INTERVAL {
+                    let why = "they are down, or run an older release; start or upgrade them";
+                    tracing::warn!(nodes, why, "the restore waits for other nodes");
+                    reported = Instant::now();
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Imports the parts of the backup, and returns the times of its shards.
@@ -373,9 +390,7 @@ pub(super) async fn take_steps(
 
     let progress = group.read(|state| Ok((state.side(MOVE)?, state.known_shards()?)));
     match progress.map_err(unavailable)? {
-        (Some(side), _) if side.stage == Stage::Failed => {
-            Err(Status::data_loss("the restored rows do not match the digests in the backup"))
-        }
+        (Some(side), _) if side.stage == Stage::Failed => Err(Status::data_loss(MISMATCH)),
         (Some(side), _) => Ok(peer::Restored { parts: side.cursor.parts }),
         (None, known) => Ok(peer::Restored { parts: if known.is_empty() { 0 } else { u64::MAX } }),
     }

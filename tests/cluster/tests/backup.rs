@@ -172,7 +172,8 @@ async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
 }
 
 /// Restores the backup `file` on the first node.
-const RESTORE: &str = "rdb restore file --config cluster/node-0.toml --cluster-founding-delay 0s";
+pub(crate) const RESTORE: &str =
+    "rdb restore file --config cluster/node-0.toml --cluster-founding-delay 0s";
 
 /// Backs up and wipes a cluster, and starts its restore. Returns when some parts are imported, with
 /// the restore's process and the hash of the rows.

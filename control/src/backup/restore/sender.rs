@@ -85,7 +85,8 @@ impl PartSender {
             response.ok().and_then(Result::ok).unwrap_or(0)
         });
 
-        // The first poll submits the parts. In the task, it could run after that of the next batch.
+        // The first poll submits the parts, and in the task it could run after that of the next
+        // batch. A remote leader may still reorder two batches, but rarely.
         let rest = match call.as_mut().now_or_never() {
             Some(imported) => ready(imported).left_future(),
             None => call.right_future(),

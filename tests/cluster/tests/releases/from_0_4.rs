@@ -1,11 +1,16 @@
 //! Tests upgrades from release 0.4.0, the first with blobs, zones, quotas and users.
 
+use std::fs::{self, File};
+use std::time::Duration;
+
 use api::cluster::AdminOp;
 use api::collection::Layout;
-use tests::Cluster;
+use tests::deadline::until;
 use tests::released::V0_4;
+use tests::{Cluster, Node, Options, released, shell};
 
 use super::{coordination_requests, rolling_upgrade, upgrade_all_at_once};
+use crate::backup::RESTORE;
 use crate::backup::coordination::ok;
 
 const QUOTA_BYTES: u64 = 1 << 30;
@@ -45,4 +50,25 @@ async fn rolling_upgrade_keeps_all_writes_and_features() {
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_all_at_once_keeps_all_data_and_deduplicates_old_requests() {
     upgrade_all_at_once(V0_4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_says_that_the_other_nodes_are_too_old() {
+    let old = released::binary(V0_4).await;
+    let mut cluster = Cluster::start_with(Options::default().nodes(3).binary(&old)).await;
+    cluster.shell("rdbctl backup file").ok();
+    cluster.kill_all();
+    cluster.nodes.iter().for_each(Node::wipe);
+    cluster.nodes[1..].iter().for_each(Node::start);
+
+    let log = cluster.root().join("restore.log");
+    let mut restore = shell::program(cluster.root(), "rdb");
+    restore.args(RESTORE.split(' ').skip(1)).stderr(File::create(&log).unwrap());
+    let mut restore = restore.spawn().unwrap();
+    until("the cause", Duration::from_secs(90), async || {
+        let text = fs::read_to_string(&log).unwrap();
+        if text.contains("an older release; ") { Ok(()) } else { Err(text) }
+    })
+    .await;
+    restore.kill().and_then(|()| restore.wait()).unwrap();
 }
