@@ -43,14 +43,20 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
 async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), RequestError> {
     let node = &router.node;
     let mut quiet_since = None;
+    let mut was_complete = false;
     loop {
         let topology = router.topology(cluster, INTERNAL_CALL).await?;
         let health = Health::observe(node, cluster, &topology);
-        if let Some(reason) = reason_to_wait(&topology, &health, cluster.me) {
+        let reason = reason_to_wait(&topology, &health, cluster.me);
+        // After the last copy, the planner gets one more interval for steps that were unforeseen.
+        let stays_complete = std::mem::replace(&mut was_complete, reason.is_none());
+        if let Some(reason) = reason {
             node.join_waits_for(reason);
             let is_seen = topology.replicas_of(cluster.me).any(|(gid, _)| gid != GroupId::META);
             quiet_since = is_seen.then(|| quiet_since.unwrap_or_else(Instant::now));
-        } else if quiet_since.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD {
+        } else if quiet_since.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD
+            || !stays_complete
+        {
             node.join_waits_for("checking that its replicas are complete".to_owned());
         } else {
             break;
