@@ -48,23 +48,24 @@ impl Sizes {
     /// compress well, and with history it grows several times as fast as the log.
     ///
     /// Up to [`STATE_BYTES_MAX`], the log must outgrow the state, so a state that is being filled
-    /// takes few snapshots. Beyond that, half of the state is enough, which saves disk space.
-    fn weight(self) -> u64 {
+    /// takes few snapshots. Beyond that, or on a tight disk, half of the state saves space.
+    fn weight(self, is_tight: bool) -> u64 {
         let state = self.state.saturating_sub(SMALL_STATE_BYTES);
-        self.snapshot.max(state.min(STATE_BYTES_MAX)).max(state / 2)
+        let whole_state = if is_tight { 0 } else { state.min(STATE_BYTES_MAX) };
+        self.snapshot.max(whole_state).max(state / 2)
     }
 }
 
 pub(super) fn is_due(sizes: Sizes, trigger: SnapshotTrigger, turn: Turn) -> bool {
-    sizes.log >= trigger.for_disk(sizes).for_weight(sizes.weight(), turn).log_bytes
+    let allowed = u128::from(sizes.free) * u128::from(trigger.disk_millionths) / 1_000_000;
+    let is_tight = u128::from(sizes.log + sizes.state) > allowed;
+    sizes.log >= trigger.for_disk(is_tight).for_weight(sizes.weight(is_tight), turn).log_bytes
 }
 
 impl SnapshotTrigger {
     /// Lowers the configured amount of log if the disk is tight. A large state still waits for its
     /// weight: copying it more often would take far more space than its log frees.
-    fn for_disk(self, sizes: Sizes) -> Self {
-        let allowed = u128::from(sizes.free) * u128::from(self.disk_millionths) / 1_000_000;
-        let is_tight = u128::from(sizes.log + sizes.state) > allowed;
+    fn for_disk(self, is_tight: bool) -> Self {
         let divisor = if is_tight { TIGHT_DIVISOR } else { 1 };
         Self { log_bytes: (self.log_bytes / divisor).max(1), ..self }
     }
@@ -167,7 +168,7 @@ mod tests {
     #[test]
     fn a_state_that_is_being_filled_waits_until_its_log_outgrows_it() {
         let weight =
-            |state| Sizes { state: SMALL_STATE_BYTES + state, ..Sizes::default() }.weight();
+            |state| Sizes { state: SMALL_STATE_BYTES + state, ..Sizes::default() }.weight(false);
         let mib = [100, 256, 400, 1_000].map(|mib| weight(mib << 20) >> 20);
         assert_eq!(mib, [100, 256, 256, 500]);
     }
@@ -175,7 +176,7 @@ mod tests {
     #[test]
     fn a_small_state_weighs_as_much_as_its_file() {
         let sizes = Sizes { snapshot: 3_000, state: SMALL_STATE_BYTES, ..Sizes::default() };
-        assert_eq!(sizes.weight(), 3_000);
+        assert_eq!(sizes.weight(false), 3_000);
     }
 
     #[test]
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_tight_disk_does_not_copy_a_large_state_more_often() {
-        let state = SMALL_STATE_BYTES + 2_000;
+        let state = SMALL_STATE_BYTES + 4_000;
         assert!(!due(1_999, state, 1_000_000));
         assert!(due(2_000, state, 1_000_000));
     }
