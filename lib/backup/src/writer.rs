@@ -41,7 +41,7 @@ impl<W: Write> Writer<W> {
 
     /// Compresses on several cores instead of one. A node leaves its cores to its clients.
     #[must_use]
-    pub fn on_all_cores(mut self) -> Self {
+    pub fn on_several_cores(mut self) -> Self {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         self.packed.threads_max = cores.min(THREADS_MAX);
         self

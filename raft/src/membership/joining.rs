@@ -33,9 +33,9 @@ use crate::request::router::Router;
 /// same name would keep replacing each other.
 const NAME_KEPT: Duration = Duration::from_secs(10);
 
-/// The same for one that has closed its connection, and whose address now reaches the new node. A
+/// The same for one whose connection is closed, and whose address now reaches the new node. A
 /// process that has only lost its connection sends another hello within this time.
-const NAME_KEPT_AFTER_EXIT: Duration = HELLO_INTERVAL.saturating_mul(2);
+const NAME_KEPT_WITHOUT_ADDRESS: Duration = HELLO_INTERVAL.saturating_mul(2);
 
 /// Requests a node id from the member that sent `hello`, and persists it. The error says why the
 /// node cannot join yet.
@@ -130,8 +130,8 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
         node.greet(&peer).await;
 
         // The hello below checks that this address reaches the new node.
-        let has_exited = old.member.peer == member.peer && peer.contact.has_hung_up();
-        let kept_for = if has_exited { NAME_KEPT_AFTER_EXIT } else { NAME_KEPT };
+        let has_lost_address = old.member.peer == member.peer && peer.contact.is_disconnected();
+        let kept_for = if has_lost_address { NAME_KEPT_WITHOUT_ADDRESS } else { NAME_KEPT };
         if peer.contact.absence(old.member.incarnation) < kept_for {
             return Err(format!(
                 "{name} is node {id}, with another data directory. If that was wiped, this node \

@@ -98,7 +98,7 @@ impl Contact {
     }
 
     /// Returns whether the connection of the recorded process's last hello is closed.
-    pub(crate) fn has_hung_up(&self) -> bool {
+    pub(crate) fn is_disconnected(&self) -> bool {
         let history = self.history.lock();
         history.last_call.as_ref().is_some_and(|(_, connection)| connection.strong_count() == 0)
     }

@@ -208,7 +208,7 @@ fn write(
     let mut encryptor =
         Encryptor::new(BufWriter::new(to), recipients).map_err(backup::Error::Io)?;
     let extension = backup.extension.as_ref();
-    let mut file = Writer::begin(&mut encryptor, &backup.manifest, extension)?.on_all_cores();
+    let mut file = Writer::begin(&mut encryptor, &backup.manifest, extension)?.on_several_cores();
     while let Some(frames) = chunks.blocking_recv() {
         file.add(frames)?;
         rows.send_replace(file.rows());
