@@ -1,12 +1,16 @@
 //! Crash-safe file operations: atomic writes of small files, durable renames and removals.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use failpoints::CrashPoint;
 
 use crate::fault::{Fault, OrFault};
+
+/// How often a removal starts again because another process has added a file. Each reader of an
+/// environment can cause that once, and none can after it has seen that the data file is gone.
+const REMOVAL_RETRIES_MAX: usize = 16;
 
 /// Atomically replaces the file at `path`: writes a temporary file, syncs it, renames it and syncs
 /// the directory. A crash leaves either the old file or the new one, never a mix.
@@ -44,17 +48,23 @@ pub fn sync_directory(path: &Path) -> Result<(), Fault> {
 
 /// Durably removes a directory and its contents. A missing directory is not an error.
 pub fn remove_folder(path: &Path) -> Result<(), Fault> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        done => done.or_fault("remove directory", path)?,
+    for retry in 0..=REMOVAL_RETRIES_MAX {
+        let Err(error) = fs::remove_dir_all(path) else { break };
+        match error.kind() {
+            ErrorKind::NotFound => break,
+            // LMDB creates a missing lock file even for a reader, such as `rdb inspect`.
+            ErrorKind::DirectoryNotEmpty if retry < REMOVAL_RETRIES_MAX => {}
+            _ => return Err(Fault::io("remove directory", path, error)),
+        }
     }
+
     sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
 /// Removes a file. A missing file is not an error.
 pub fn remove_if_present(path: &Path) -> Result<(), Fault> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         done => done.or_fault("remove file", path),
     }
 }
@@ -74,6 +84,29 @@ mod tests {
         let unsyncable = File::options().write(true).open("/dev/full").unwrap();
         sync_or_remove(&unsyncable, &path).unwrap_err();
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_folder_is_removed_although_a_reader_recreates_its_lock_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("state");
+
+        for _round in 0..20 {
+            // The other files keep the removal busy for long enough.
+            fs::create_dir(&folder).unwrap();
+            for name in 0..200 {
+                File::create(folder.join(name.to_string())).unwrap();
+            }
+            let lock_file = fs::read_dir(&folder).unwrap().next().unwrap().unwrap().path();
+            let reader = std::thread::spawn(move || {
+                while lock_file.exists() {}
+                let _unless_the_folder_is_gone = File::create(lock_file);
+            });
+
+            remove_folder(&folder).unwrap();
+            reader.join().unwrap();
+            assert!(!folder.exists());
+        }
     }
 
     #[test]
