@@ -407,6 +407,13 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        // A node that has exited often explains a failure, and CI keeps only the test's output.
+        if std::thread::panicking() {
+            for node in self.nodes.iter().filter(|node| !node.is_running()) {
+                eprintln!("{} is not running; its log ends with:\n{}", node.name, node.log_tail());
+            }
+        }
+
         self.end_processes();
         let Some(root) = self.root.take() else { return };
         if std::thread::panicking() {

@@ -284,6 +284,14 @@ impl Node {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// The last lines of the node's output.
+    pub(crate) fn log_tail(&self) -> String {
+        const LINES: usize = 5;
+        let log = self.log();
+        let skipped = log.lines().count().saturating_sub(LINES);
+        log.split_inclusive('\n').skip(skipped).collect()
+    }
+
     fn running(&self) -> u32 {
         self.pid().unwrap_or_else(|| panic!("{} does not run", self.name))
     }
