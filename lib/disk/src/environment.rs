@@ -179,7 +179,7 @@ impl Environment {
         copied.or_fault("copy environment", &self.path)
     }
 
-    /// Loads the file into the page cache, unless it exceeds the process's memory limit. A full
+    /// Loads the file into the page cache, unless it exceeds the available memory. A full
     /// scan then takes a tenth of the time that faulting the pages in one by one would take, so a
     /// file with less data than that is not loaded.
     pub fn read_ahead(&self) -> Result<(), Fault> {

@@ -1,4 +1,4 @@
-//! Reports the machine's boot id, its page size and the size of its address space.
+//! Reports the machine's boot id, and the sizes of its pages, memory and address space.
 
 use std::{fs, io};
 
@@ -32,6 +32,20 @@ pub fn page_bytes() -> usize {
     bytes.and_then(|bytes| usize::try_from(bytes).ok()).expect("POSIX requires a page size")
 }
 
+/// Returns the size of the machine's physical memory.
+pub fn memory_bytes() -> Option<u64> {
+    if !IS_LINUX {
+        return program::output("/usr/sbin/sysctl", &["-n", "hw.memsize"]).ok()?.parse().ok();
+    }
+    total_memory_bytes(&fs::read_to_string("/proc/meminfo").ok()?)
+}
+
+fn total_memory_bytes(meminfo: &str) -> Option<u64> {
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.strip_suffix("kB")?.trim().parse().ok()?;
+    Some(kib << 10)
+}
+
 /// Returns how many bytes a process can address, up to 128 TiB.
 pub fn address_space_bytes() -> u64 {
     if !cfg!(all(target_os = "linux", target_arch = "aarch64")) {
@@ -42,4 +56,16 @@ pub fn address_space_bytes() -> u64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let stack = stat_field(&stat, START_STACK_FIELD).filter(|address| *address != 0);
     stack.map_or(ADDRESS_SPACE_BYTES, u64::next_power_of_two).min(ADDRESS_SPACE_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn physical_memory_is_reported_in_bytes() {
+        let meminfo = "MemTotal:        4194304 kB\nMemFree:            1024 kB\n";
+        assert_eq!(total_memory_bytes(meminfo), Some(4 << 30));
+        assert!(memory_bytes().is_some());
+    }
 }
