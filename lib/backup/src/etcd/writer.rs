@@ -106,8 +106,12 @@ impl SnapshotWriter {
             return Some(Bytes::copy_from_slice(self.hasher.take()?.digest().as_ref()));
         }
         let blob = self.file.take(BLOB_BYTES);
+        if blob.is_empty() {
+            return None;
+        }
+
         self.hasher.as_ref()?.update(blob.clone());
         self.taken_bytes += blob.len() as u64;
-        (!blob.is_empty()).then_some(blob)
+        Some(blob)
     }
 }
