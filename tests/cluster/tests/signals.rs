@@ -105,7 +105,9 @@ async fn a_backup_that_fails_or_is_interrupted_frees_its_spools_on_every_node() 
     let proxy = Proxy::for_cluster(&cluster).await;
     let backup = format!("rdbctl backup - -e {}", proxy.base);
     cluster.shell(&format!("{backup} >/dev/full")).fails(1, "No space left");
-    cluster.shell(&format!("{backup} | head -c 1")).fails(1, "Broken pipe");
+    let cut_short = cluster.shell(&format!("{backup} | head -c 1"));
+    assert!(cut_short.err.contains("the program that reads the backup"), "{cut_short:?}");
+    cut_short.fails(1, "Broken pipe");
     wait("the release after failures", || spools(&cluster) == 0);
     for signal in [SIGINT, SIGTERM] {
         let stalled = Stalled::stdout(&mut command(&cluster, &backup)).catching();

@@ -6,7 +6,7 @@ mod reserve;
 mod s3;
 
 use std::fmt::Display;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
@@ -260,10 +260,13 @@ fn shown(summary: &Summary, file: impl Display, format: OutputFormat) -> String 
 
 fn write_error(error: backup::Error, to: &Path) -> CommandError {
     match error {
-        backup::Error::Io(error) => failed(
-            &format!("backup failed: cannot write {}: {error}", to.display()),
-            "check that the directory exists and has free space",
-        ),
+        backup::Error::Io(error) => {
+            let hint = match error.kind() {
+                ErrorKind::BrokenPipe => "check why the program that reads the backup has exited",
+                _ => "check that the directory exists and has free space",
+            };
+            failed(&format!("backup failed: cannot write {}: {error}", to.display()), hint)
+        }
         other => {
             failed(&format!("backup failed: {other}"), "check the nodes' logs, then try again")
         }
