@@ -26,13 +26,15 @@ use crate::{disk_usage, etcd};
 /// A phase or a workload that takes longer than this counts as stuck.
 const PHASE_MAX: Duration = Duration::from_secs(1_800);
 
-const COLUMNS: [&str; 6] = [
+const COLUMNS: [&str; 8] = [
     "phase",
     "rdb, s",
     "etcd, s",
     "ratio",
     "slowest write of rdb, ms",
     "slowest write of etcd, ms",
+    "write errors of rdb",
+    "write errors of etcd",
 ];
 
 const EXAMPLES: &str = "\
@@ -54,7 +56,7 @@ pub(crate) struct Recovery {
     objects: u32,
     #[command(flatten)]
     values: Values,
-    /// Number of rounds, each on new clusters. The report shows their medians.
+    /// Number of rounds, each on new clusters. The report shows median times, and all errors.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
     /// Run only these phases. `restore` includes `backup`.
@@ -82,8 +84,12 @@ enum Phase {
     Restore,
 }
 
-/// One system's timings of each phase, one for each round.
-type Timings = BTreeMap<Phase, Vec<Timing>>;
+/// One system's timings, one for each round.
+#[derive(Default)]
+struct Timings {
+    creation: Vec<Timing>,
+    phases: BTreeMap<Phase, Vec<Timing>>,
+}
 
 impl Phase {
     fn label(self) -> &'static str {
@@ -115,8 +121,8 @@ impl Recovery {
             self.rounds,
         );
 
-        let mut rdb = Timings::new();
-        let mut etcd = Timings::new();
+        let mut rdb = Timings::default();
+        let mut etcd = Timings::default();
         for round in 1..=self.rounds {
             eprintln!("bench: round {round} of rdb");
             let system = Box::pin(System::start_rdb(logs)).await?;
@@ -135,7 +141,10 @@ impl Recovery {
         workloads: &Workloads,
         timings: &mut Timings,
     ) -> Result<(), String> {
-        system.fill(workloads).await?;
+        let creation = system.fill(workloads).await?;
+        eprintln!("bench: creation: {:.2} s", creation.seconds);
+        timings.creation.push(creation);
+
         for &phase in Phase::value_variants().iter().filter(|phase| self.includes(**phase)) {
             let label = phase.label();
             let timing = timeout(PHASE_MAX, Box::pin(self.measure(&mut system, phase, workloads)))
@@ -143,7 +152,7 @@ impl Recovery {
                 .map_err(|_late| format!("{label}: timed out after {PHASE_MAX:?}"))?
                 .map_err(|why| format!("{label}: {why}"))?;
             eprintln!("bench: {label}: {:.2} s", timing.seconds);
-            timings.entry(phase).or_default().push(timing);
+            timings.phases.entry(phase).or_default().push(timing);
         }
         Ok(())
     }
@@ -172,21 +181,38 @@ impl Recovery {
 }
 
 fn print_table(rdb: &Timings, etcd: &Timings) {
-    let medians = |rounds: &[Timing]| Timing {
-        seconds: median(rounds.iter().map(|round| round.seconds).collect()),
-        slowest_write_ms: median(rounds.iter().map(|round| round.slowest_write_ms).collect()),
-    };
-
     table::print_head(&COLUMNS);
     let mut ratios = Vec::new();
-    for ((phase, rdb), etcd) in rdb.iter().zip(etcd.values()) {
-        let rdb = medians(rdb);
-        let etcd = medians(etcd);
-        let ratio = share(etcd.seconds, rdb.seconds);
-        let row = [rdb.seconds, etcd.seconds, ratio, rdb.slowest_write_ms, etcd.slowest_write_ms];
-        table::print_row(phase.label(), &row);
-        ratios.push(ratio);
+    for ((phase, rdb), etcd) in rdb.phases.iter().zip(etcd.phases.values()) {
+        ratios.push(print_phase(phase.label(), rdb, etcd));
     }
-    let row = [NO_VALUE, NO_VALUE, geometric_mean(&ratios), NO_VALUE, NO_VALUE];
+
+    let mut row = vec![NO_VALUE, NO_VALUE, geometric_mean(&ratios)];
+    row.resize(COLUMNS.len() - 1, NO_VALUE);
     table::print_row(&format!("geometric mean of {}", ratios.len()), &row);
+    print_phase("creating the objects", &rdb.creation, &etcd.creation);
+}
+
+/// Prints one row for all rounds of a phase, and returns its ratio.
+fn print_phase(label: &str, rdb: &[Timing], etcd: &[Timing]) -> f64 {
+    let summary = |rounds: &[Timing]| Timing {
+        seconds: median(rounds.iter().map(|round| round.seconds).collect()),
+        slowest_write_ms: median(rounds.iter().map(|round| round.slowest_write_ms).collect()),
+        write_errors: rounds.iter().map(|round| round.write_errors).sum(),
+    };
+    let rdb = summary(rdb);
+    let etcd = summary(etcd);
+    let ratio = share(etcd.seconds, rdb.seconds);
+
+    let row = [
+        rdb.seconds,
+        etcd.seconds,
+        ratio,
+        rdb.slowest_write_ms,
+        etcd.slowest_write_ms,
+        rdb.write_errors,
+        etcd.write_errors,
+    ];
+    table::print_row(label, &row);
+    ratio
 }

@@ -25,13 +25,16 @@ pub(super) struct Timing {
     pub(super) seconds: f64,
     /// Includes the write's retries.
     pub(super) slowest_write_ms: f64,
+    /// The number of attempts to write that failed, and were retried.
+    pub(super) write_errors: f64,
 }
 
 /// Times `work` without writes.
 pub(super) async fn time(work: impl Future<Output = Result<(), String>>) -> Result<Timing, String> {
     let start = Instant::now();
     work.await?;
-    Ok(Timing { seconds: start.elapsed().as_secs_f64(), slowest_write_ms: NO_VALUE })
+    let seconds = start.elapsed().as_secs_f64();
+    Ok(Timing { seconds, slowest_write_ms: NO_VALUE, write_errors: NO_VALUE })
 }
 
 /// Times `work`, while one client writes through the member on `port`.
@@ -49,16 +52,25 @@ pub(super) async fn time_with_writes(
     let timed = async { time(work).await.inspect(|_timing| is_over.set(true)) };
     let writes = async {
         let mut slowest = Duration::ZERO;
+        let mut errors = 0_u32;
         while !is_over.get() {
             sleep(INTERVAL).await;
             let start = Instant::now();
-            retry(put).await.map_err(|why| format!("the probe's write: {why}"))?;
+            let attempts = Cell::new(0);
+            let counted_put = || {
+                attempts.update(|count| count + 1);
+                put()
+            };
+            retry(counted_put).await.map_err(|why| format!("the probe's write: {why}"))?;
             slowest = slowest.max(start.elapsed());
+            errors += attempts.get() - 1;
         }
-        Ok::<_, String>(slowest)
+        Ok::<_, String>((slowest, errors))
     };
-    let (timing, slowest) = tokio::try_join!(timed, writes)?;
-    Ok(Timing { slowest_write_ms: slowest.as_secs_f64() * 1e3, ..timing })
+
+    let (timing, (slowest, errors)) = tokio::try_join!(timed, writes)?;
+    let slowest_write_ms = slowest.as_secs_f64() * 1e3;
+    Ok(Timing { slowest_write_ms, write_errors: errors.into(), ..timing })
 }
 
 /// Fails unless a linearizable count on the member on `port` finds this many objects.

@@ -10,10 +10,10 @@ use tests::{Cluster, binary};
 use tokio::process::Command;
 
 use super::command::{self, run};
-use super::probe::{retry, verify_count};
+use super::probe::{Timing, retry, verify_count};
 use super::{PHASE_MAX, Phase, reboot};
 use crate::etcd_api::member::{Member, NODES, bootstrap_rdb, supervise, wait_idle};
-use crate::etcd_api::workloads::Workloads;
+use crate::etcd_api::workloads::{WorkloadResult, Workloads};
 use crate::folder;
 use crate::phases::until;
 
@@ -68,9 +68,11 @@ impl System {
     }
 
     /// Waits until the new members serve, and creates the objects.
-    pub(super) async fn fill(&self, workloads: &Workloads) -> Result<(), String> {
+    pub(super) async fn fill(&self, workloads: &Workloads) -> Result<Timing, String> {
         self.wait_all_recovered(0).await?;
-        self.run_workload(workloads, "create", &[]).await
+        let WorkloadResult { seconds, max_ms, errors, .. } =
+            self.run_workload(workloads, "create", &[]).await?;
+        Ok(Timing { seconds, slowest_write_ms: max_ms, write_errors: errors.into() })
     }
 
     /// Causes the failure from which the phase recovers. This part is not timed.
@@ -203,10 +205,10 @@ impl System {
         workloads: &Workloads,
         name: &str,
         flags: &[String],
-    ) -> Result<(), String> {
+    ) -> Result<WorkloadResult, String> {
         let endpoints = Vec::from_iter(self.members.iter().map(Member::url)).join(",");
         let running = workloads.start(name, &endpoints, flags)?;
-        supervise(&self.members, PHASE_MAX, running.finish()).await?.map(drop)
+        supervise(&self.members, PHASE_MAX, running.finish()).await?
     }
 
     async fn etcdctl(&self, index: usize, arguments: &[&str]) -> Result<String, String> {
