@@ -104,7 +104,8 @@ pub fn run(args: &InspectArgs) -> Result<Exit, Failure> {
     output::text(findings.render(args.output));
     if findings.has_damage() {
         let message = "some data is damaged or unreadable; see the list of problems\n\
-                       hint: a node repairs damage if you restart it with storage.always_verify";
+                       hint: a node repairs its log and states if you restart it with \
+                       storage.always_verify, and its snapshots at the next scrub";
         Err(Failure::new(Exit::StorageFault, message))
     } else if findings.is_sound() {
         Ok(Exit::Success)
