@@ -28,6 +28,11 @@ pub(crate) fn data(line: impl Display) {
     text(format_args!("{line}\n"));
 }
 
+/// Prints a line to stdout that cannot be shown again, so the caller must report a failure.
+pub(crate) fn try_data(line: impl Display) -> io::Result<()> {
+    print(io::stdout().lock(), &format!("{line}\n"))
+}
+
 /// Prints text to stdout, without adding a newline.
 pub(crate) fn text(text: impl Display) {
     let _closed = print(io::stdout().lock(), &text.to_string());

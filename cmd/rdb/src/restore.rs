@@ -140,7 +140,13 @@ impl Restore {
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
         if let Some(secret) = secret {
             output::progress("auth is enabled; this administrator token is shown only once:");
-            output::data(secret);
+            // The restore is complete and cannot be repeated, so this does not fail the command.
+            if let Err(error) = output::try_data(secret) {
+                output::warning(format_args!(
+                    "cannot print the token: {error}; create another with the operator's \
+                     certificate and `rdbctl auth token create --role {ADMIN}`"
+                ));
+            }
         }
         Ok(())
     }

@@ -171,6 +171,19 @@ async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_warns_if_it_cannot_print_its_token() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    fill(&cluster, 1);
+    let admin = cluster.operator().enable_auth(true, None).await.unwrap().token;
+    cluster.shell(&format!("RDBCTL_TOKEN={admin} rdbctl backup file")).ok();
+    cluster.kill_all();
+
+    let restored = cluster.shell(&format!("{RESTORE} --node-data-dir new >/dev/full"));
+    assert!(restored.err.contains("cannot print the token"), "{restored:?}");
+    restored.ok();
+}
+
 /// Restores the backup `file` on the first node.
 pub(crate) const RESTORE: &str =
     "rdb restore file --config cluster/node-0.toml --cluster-founding-delay 0s";
