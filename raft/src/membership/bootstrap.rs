@@ -251,7 +251,8 @@ pub(crate) async fn search(node: &Node) {
             )),
             Next::Join(_) if node.options.restoring.is_some() => {
                 Err("the seeds already belong to a cluster, but a restore bootstraps a new one: \
-                 start all of its nodes on empty directories"
+                 start all of its nodes on empty directories, or resume an unfinished restore on \
+                 a node that still has its data"
                     .to_owned())
             }
             Next::Join(members) => {

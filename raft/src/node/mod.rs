@@ -194,7 +194,8 @@ impl Node {
         let verb = match topology.state(cluster.me)? {
             State::Active | State::Draining => {
                 return Some(format!(
-                    "backup {} is being restored; if `rdb restore` has ended, run it again",
+                    "backup {} is being restored; if `rdb restore` has ended, run it again on a \
+                     node that still has its data",
                     topology.restoring?
                 ));
             }
