@@ -132,6 +132,18 @@ impl Node {
         process::signal(self.running(), Signal::SIGCONT);
     }
 
+    /// Copies the data directory of the running node atomically, as a disk snapshot would.
+    pub fn take_image(&self, to: &Path) {
+        let pid = self.running();
+        self.pause();
+        until_blocking("the pause of all threads", KILL_MAX, || {
+            process::is_fully_paused(pid).then_some(()).ok_or_else(|| "a thread runs".to_owned())
+        });
+
+        copy_directory(&self.data, to).expect("copy the data directory of a paused node");
+        self.resume();
+    }
+
     /// Starts it as dev.json says, and does not wait for it.
     pub fn start(&self) {
         self.start_through(&[]);
@@ -210,7 +222,11 @@ impl Node {
     pub async fn wait_ready(&self, limit: Duration) {
         until(&format!("readiness of {}", self.name), limit, async || {
             if let Some(status) = self.ended() {
-                return Err(format!("it ended: {status}; see {}", self.log.display()));
+                eprintln!(
+                    "{} ended with {status}; its log ends with:\n{}",
+                    self.name,
+                    self.log_tail()
+                );
             }
             let response = self.client.page("/readyz?verbose").await.map_err(|none| none.why)?;
             if response.status == 200 { Ok(()) } else { Err(response.text()) }

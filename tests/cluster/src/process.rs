@@ -51,14 +51,22 @@ pub fn signal(pid: u32, signal: Signal) {
 /// Whether any thread of the process is left. Its first thread may be gone long
 /// before the last one has let go of files, locks and ports.
 pub fn is_running(pid: u32) -> bool {
-    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
-    let mut states = threads.flatten().filter_map(|thread| state(&thread.path()));
-    states.any(|state| !matches!(state, 'Z' | 'X'))
+    thread_states(pid).any(|state| !matches!(state, 'Z' | 'X'))
 }
 
 /// Whether the process is stopped by a signal.
 pub fn is_paused(pid: u32) -> bool {
     state(Path::new(&format!("/proc/{pid}"))) == Some('T')
+}
+
+/// Whether all threads are stopped by a signal. Each one first completes its disk I/O.
+pub(crate) fn is_fully_paused(pid: u32) -> bool {
+    thread_states(pid).all(|state| state == 'T')
+}
+
+fn thread_states(pid: u32) -> impl Iterator<Item = char> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
+    threads.flatten().filter_map(|thread| state(&thread.path()))
 }
 
 fn state(of: &Path) -> Option<char> {

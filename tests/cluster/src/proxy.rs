@@ -43,8 +43,8 @@ const TO_NODES: [&str; 11] = [
 ];
 /// The collection that [`Proxy::second_store`] serves.
 pub const SECOND_STORE: &str = "events";
-/// The ports for etcd's API, between those of the slots and the ephemeral ones.
-const ETCD_PORTS: Range<u16> = 26_000..32_000;
+/// The ports for etcd's API, between those of [`crate::ports`] and the ephemeral ones.
+const ETCD_PORTS: Range<u16> = 28_000..32_000;
 
 /// A running HAProxy. Dropping it kills the process.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests::deadline::until;
 use tests::etcd::free_port;
-use tests::node::{Described, copy_directory};
+use tests::node::Described;
 use tests::{Cluster, Command, Node, Options};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -20,9 +20,7 @@ async fn start() -> Cluster {
 /// Takes an atomic image of a node. The clone has its own ports, and reads its seeds from a file.
 fn clone_of(cluster: &Cluster, original: &Node) -> Node {
     let data = cluster.directory().join(format!("clone-{}", original.index));
-    original.pause();
-    copy_directory(&original.data, &data).unwrap();
-    original.resume();
+    original.take_image(&data);
     std::fs::remove_file(data.join("lock")).unwrap();
 
     let https_port = free_port();

@@ -71,9 +71,7 @@ async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
     let copy = cluster.root().join("copy");
     leader.client.ok(&Command::put_key("rows", "k", "old")).await;
     cluster.wait_caught_up(PROGRESS_MAX).await;
-    node.pause();
-    copy_directory(&node.data, &copy).unwrap();
-    node.resume();
+    node.take_image(&copy);
     leader.client.ok(&Command::put_key("rows", "k", "new")).await;
     until("the node's acknowledgement", PROGRESS_MAX, async || {
         let status = leader.status().await?;

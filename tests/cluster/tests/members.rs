@@ -89,9 +89,7 @@ async fn a_removed_node_ends_deletes_nothing_and_does_not_come_back_from_a_copy(
     node.terminate();
     node.start_ready(READY_MAX).await;
     // A copy of the current incarnation is not rejected as an old copy.
-    node.pause();
-    copy_directory(&node.data, &copy).unwrap();
-    node.resume();
+    node.take_image(&copy);
     cluster.wait_settled().await;
     assert_rejected(node, AdminOp::Remove(node.name.clone())).await;
 
