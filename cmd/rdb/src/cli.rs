@@ -1,7 +1,7 @@
 //! Parses the command line and runs the subcommand.
 
+use std::fs;
 use std::path::PathBuf;
-use std::{fs, io};
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use cli::backup::SourceArgs;
@@ -285,21 +285,21 @@ fn execute(command: Command) -> Result<Exit, Failure> {
             if args.validate {
                 config::check::config(&merged).map_err(usage_error)?;
             }
-            Ok(print(&config::example::effective(&merged, args.origin)))
+            print(&config::example::effective(&merged, args.origin))
         }
-        Command::Config(ConfigCommand::Example) => Ok(print(&config::example::example())),
+        Command::Config(ConfigCommand::Example) => print(&config::example::example()),
         Command::RebuildState(args) => {
             keep_owner(configure(args.flags)?, |config| Ok(rebuild::run(config, args.group.into())))
         }
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "rdb", &mut script);
-            Ok(print(&String::from_utf8_lossy(&script)))
+            print(&String::from_utf8_lossy(&script))
         }
-        Command::Man { dir } => man(dir).map_err(Failure::cannot("write the man pages")),
+        Command::Man { dir } => man(dir),
         Command::Down { code } => node::down::wait(code),
         Command::CleanUp { file } => Ok(scratch::clean_up(&file)),
-        Command::Version => Ok(print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION")))),
+        Command::Version => print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION"))),
     }
 }
 
@@ -316,19 +316,20 @@ fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
     restore::run(config, source, tokens)
 }
 
-fn man(dir: Option<PathBuf>) -> io::Result<Exit> {
+fn man(dir: Option<PathBuf>) -> Result<Exit, Failure> {
+    let failure = Failure::cannot("write the man pages");
     if let Some(dir) = dir {
-        fs::create_dir_all(&dir)?;
-        return clap_mangen::generate_to(Cli::command(), dir).map(|()| Exit::Success);
+        let generate = |()| clap_mangen::generate_to(Cli::command(), &dir);
+        fs::create_dir_all(&dir).and_then(generate).map_err(failure)?;
+        return Ok(Exit::Success);
     }
     let mut page = Vec::new();
-    clap_mangen::Man::new(Cli::command()).render(&mut page)?;
-    Ok(print(&String::from_utf8_lossy(&page)))
+    clap_mangen::Man::new(Cli::command()).render(&mut page).map_err(failure)?;
+    print(&String::from_utf8_lossy(&page))
 }
 
-fn print(text: &str) -> Exit {
-    output::text(text);
-    Exit::Success
+fn print(text: &str) -> Result<Exit, Failure> {
+    output::result(text).map(|()| Exit::Success)
 }
 
 /// Loads the configuration and initializes logging from it.
@@ -361,7 +362,7 @@ fn check(flags: Flags) -> Result<Exit, Failure> {
     if !errors.is_empty() {
         return Ok(Exit::Usage);
     }
-    Ok(print(&format!("the configuration of {} is valid\n", config.node.name)))
+    print(&format!("the configuration of {} is valid\n", config.node.name))
 }
 
 /// Converts configuration problems to a usage error with one `error:` line per problem.

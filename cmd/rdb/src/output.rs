@@ -4,7 +4,7 @@
 //! the reader does not consume is dropped, so that a stalled pipe cannot keep the process alive.
 
 use std::fmt::Display;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use nix::errno::Errno;
 use nix::libc::PIPE_BUF;
 use nix::poll::{PollFd, PollFlags, poll};
 
+use crate::exit::Failure;
 use crate::{log_queue, signals};
 
 /// How long after a stop signal writes keep waiting for a stalled reader.
@@ -22,10 +23,9 @@ const STALL_MAX: Duration = Duration::from_secs(1);
 /// How often a blocked write checks for a stop signal.
 const POLL_INTERVAL_MS: u8 = 100;
 
-/// Prints a line of data to stdout. A closed pipe (`rdb config example | head`)
-/// is the reader's choice, not an error.
+/// Prints a line to stdout about work that goes on even if the line is lost.
 pub(crate) fn data(line: impl Display) {
-    text(format_args!("{line}\n"));
+    let _lost = try_data(line);
 }
 
 /// Prints a line to stdout that cannot be shown again, so the caller must report a failure.
@@ -33,9 +33,15 @@ pub(crate) fn try_data(line: impl Display) -> io::Result<()> {
     print(io::stdout().lock(), &format!("{line}\n"))
 }
 
-/// Prints text to stdout, without adding a newline.
-pub(crate) fn text(text: impl Display) {
-    let _closed = print(io::stdout().lock(), &text.to_string());
+/// Prints a command's result to stdout, without adding a newline.
+///
+/// A closed pipe (`rdb config example | head`) is the reader's choice, not an error. Nor is a
+/// reader that is stalled after a stop signal.
+pub(crate) fn result(text: &str) -> Result<(), Failure> {
+    match print(io::stdout().lock(), text) {
+        Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::TimedOut) => Ok(()),
+        printed => printed.map_err(Failure::cannot("write to stdout")),
+    }
 }
 
 /// Prints text to stderr after the log lines before it, without adding a newline.
@@ -64,7 +70,7 @@ fn write(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
         let is_late = signals::stopping_for() > Some(STALL_MAX);
         let timeout = if is_late { 0 } else { POLL_INTERVAL_MS };
         match poll(&mut [PollFd::new(to, PollFlags::POLLOUT)], timeout) {
-            Ok(0) if is_late => return Err(io::ErrorKind::TimedOut.into()),
+            Ok(0) if is_late => return Err(ErrorKind::TimedOut.into()),
             Ok(0) | Err(Errno::EINTR) => {}
             _ => bytes = bytes.split_at(nix::unistd::write(to, bytes)?).1,
         }

@@ -227,3 +227,15 @@ fn certs_writes_nothing_with_an_unusable_ca() {
         assert!(!folder.path().join("out/node.crt").exists());
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_result_that_does_not_fit_on_the_disk_is_an_error() {
+    let full = fs::File::create("/dev/full").unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rdb"));
+
+    let output = command.args(["config", "example"]).stdout(full).output().unwrap();
+
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"), "{output:?}");
+}
