@@ -10,7 +10,7 @@ mod large;
 mod member;
 mod recovery;
 mod report;
-mod workloads;
+pub(crate) mod workloads;
 
 use clap::Subcommand;
 

@@ -13,6 +13,7 @@
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`backup`] measures a backup and its restore, and [`phases`] the effect on clients.
 //! * [`idle_nodes`] measures the cost of an idle node.
+//! * [`train`] exercises a build for profile-guided optimization.
 //! * [`table`] prints results as Markdown.
 //! * [`etcd_api`] measures the etcd API and its [`disk_usage`], also within a [`cgroup`], and draws
 //!   the README's [`chart`].
@@ -54,6 +55,7 @@ mod row;
 mod server;
 mod settings;
 mod table;
+mod train;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -113,6 +115,9 @@ enum Benchmark {
     /// Measure the etcd API: its speed and recovery against etcd, or a large store.
     #[command(subcommand)]
     Etcd(etcd_api::EtcdApi),
+    /// Exercise an instrumented build, for `cargo xtask package --pgo`.
+    #[command(hide = true)]
+    Train(train::Train),
     /// Run the echo server, which `compare` starts as a separate process.
     #[command(hide = true)]
     Echo(echo::Args),
@@ -163,6 +168,7 @@ fn main() -> ExitCode {
             Benchmark::Backup(backup) => Box::pin(backup.run()).await,
             Benchmark::IdleNodes(idle) => Box::pin(idle.run()).await,
             Benchmark::Etcd(etcd) => Box::pin(etcd.run()).await,
+            Benchmark::Train(train) => Box::pin(train.run()).await,
             Benchmark::Echo(args) => echo::serve(&args).await,
         }
         .map(|()| ExitCode::SUCCESS)

@@ -49,9 +49,9 @@ const USAGE: &str = "usage: cargo xtask <command>
   build  build the optimized programs that tests start, in target/optimized/debug
   fix    format, and apply clippy's own fixes
   tidy   check the house rules
-  package [--binaries DIR] [--out DIR]
+  package [--binaries DIR | --pgo] [--out DIR]
          make a Debian package, a tarball, the Helm chart and their checksums (in target/debian);
-         builds rdb and rdbctl unless given
+         builds rdb and rdbctl unless given; --pgo builds them with profile-guided optimization
   platforms [macos|arm64]
          type-check rdb and rdbctl for macOS; build them for ARM64 Linux, and run them under qemu
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
@@ -126,7 +126,7 @@ fn run(root: &Path, command: &str, arguments: &[&str]) -> Option<Result<bool, St
         }
         "fix" => Ok(cargo::fix(root)),
         "tidy" => Ok(report("tidy", tidy::check(root))),
-        "package" => Ok(package::PackagePlan::parse(owned)?.run(root)),
+        "package" => package::PackagePlan::parse(owned)?.run(root),
         "platforms" => Ok(platforms::run(root, arguments.first().copied())?),
         "fuzz" => fuzz::Plan::parse(owned)?.run(root),
         "helm" => helm::run(root, arguments),

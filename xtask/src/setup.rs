@@ -6,7 +6,7 @@
 mod apt;
 mod catalog;
 mod launcher;
-mod process;
+pub(crate) mod process;
 mod tool;
 
 use std::path::Path;
@@ -47,6 +47,8 @@ pub(crate) enum Toolset {
     S3,
     /// For the Helm chart's tests, which run a Kubernetes node.
     Helm,
+    /// For `bench train`, which records the profile for `package --pgo`.
+    Training,
 }
 
 /// Installs what is missing, and goes on after a failure.

@@ -11,33 +11,10 @@ use tests::process;
 
 use super::member::{Member, NODES, bootstrap_rdb, cpu_time, supervise, wait_idle};
 use super::report::{self, Measurement, SystemReport};
-use super::workloads::{Values, Workloads, parse_objects};
+use super::workloads::{CREATE, Values, WORKLOADS, Workloads, parse_objects};
 use crate::row::median;
 use crate::table::mib;
 use crate::{chart, disk_usage, etcd, folder};
-
-/// This workload always runs, because it fills the store.
-const CREATE: &str = "create";
-
-/// The order matters: `watch-replay` reads the events of the updates.
-const WORKLOADS: [&str; 16] = [
-    CREATE,
-    "update",
-    "update-1",
-    "watch-replay",
-    "get",
-    "get-1",
-    "get-serializable",
-    "count",
-    "first-page",
-    "keys-only",
-    "list-namespace",
-    "list-all",
-    "small-put",
-    "watch-fanout",
-    "keepalive",
-    "lock",
-];
 
 const START_MAX: Duration = Duration::from_secs(600);
 const WORKLOAD_MAX: Duration = Duration::from_secs(1_800);

@@ -12,18 +12,50 @@ use crate::{folder, table};
 const PACKAGE: &str = "bench/workloads";
 const PROGRAM: &str = "workloads";
 
+/// This workload always runs, because it fills the store.
+pub(super) const CREATE: &str = "create";
+
+/// The order matters: `watch-replay` reads the events of the updates.
+pub(crate) const WORKLOADS: [&str; 16] = [
+    CREATE,
+    "update",
+    "update-1",
+    "watch-replay",
+    "get",
+    "get-1",
+    "get-serializable",
+    "count",
+    "first-page",
+    "keys-only",
+    "list-namespace",
+    "list-all",
+    "small-put",
+    "watch-fanout",
+    "keepalive",
+    "lock",
+];
+
+const VALUE_BYTES_DEFAULT: u32 = 3_000;
+
 /// The program gives each of this many namespaces the same number of objects.
 const NAMESPACES: u32 = 200;
 
 /// The arguments that describe the objects' values.
 #[derive(Debug, Args)]
-pub(super) struct Values {
+pub(crate) struct Values {
     /// Mean bytes of an object. Sizes range from half to one and a half times this.
-    #[arg(long, default_value_t = 3_000, value_parser = value_parser!(u32).range(400..=600_000))]
+    #[arg(long, default_value_t = VALUE_BYTES_DEFAULT)]
+    #[arg(value_parser = value_parser!(u32).range(400..=600_000))]
     value_bytes: u32,
     /// Use random bytes as values. By default, they compress to about a third.
     #[arg(long)]
     incompressible: bool,
+}
+
+impl Default for Values {
+    fn default() -> Self {
+        Self { value_bytes: VALUE_BYTES_DEFAULT, incompressible: false }
+    }
 }
 
 impl Values {
@@ -43,17 +75,17 @@ pub(super) fn parse_objects(text: &str) -> Result<u32, String> {
 }
 
 /// The built program. Dropping this deletes it.
-pub(super) struct Workloads {
+pub(crate) struct Workloads {
     folder: TempDir,
     store_flags: [String; 3],
 }
 
 /// A workload in progress. Dropping this kills it.
-pub(super) struct RunningWorkload(Child);
+pub(crate) struct RunningWorkload(Child);
 
 /// What the program prints at the end of a workload.
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub(super) struct WorkloadResult {
+pub(crate) struct WorkloadResult {
     /// The number of operations, or of the objects or events that they received.
     pub(super) work: f64,
     pub(super) seconds: f64,
@@ -64,7 +96,7 @@ pub(super) struct WorkloadResult {
 }
 
 impl Workloads {
-    pub(super) async fn build(objects: u32, values: &Values) -> Result<Self, String> {
+    pub(crate) async fn build(objects: u32, values: &Values) -> Result<Self, String> {
         eprintln!("bench: building {PACKAGE}");
         let folder = folder::temporary()?;
         let go = tests::go::prepare(PACKAGE, folder.path());
@@ -84,7 +116,7 @@ impl Workloads {
     }
 
     /// Starts a workload. It prints its progress and errors on this program's stderr.
-    pub(super) fn start(
+    pub(crate) fn start(
         &self,
         name: &str,
         endpoints: &str,
@@ -99,7 +131,7 @@ impl Workloads {
 
 impl RunningWorkload {
     /// Closes the workload's stdin, which ends `background-writes`, and waits for its result.
-    pub(super) async fn finish(mut self) -> Result<WorkloadResult, String> {
+    pub(crate) async fn finish(mut self) -> Result<WorkloadResult, String> {
         drop(self.0.stdin.take());
         let output = self.0.wait_with_output().await.map_err(|error| error.to_string())?;
         if !output.status.success() {

@@ -2,7 +2,7 @@
 
 use super::Toolset::{
     Cluster, Console, ConsoleLint, Containers, Deny, Examples, Faults, Helm, Kubernetes, Nextest,
-    Package, Protoc, S3, Shellcheck,
+    Package, Protoc, S3, Shellcheck, Training,
 };
 use super::tool::Source::{Apt, Cargo, Conda, NewerDebian, Pip, Unpacked};
 use super::tool::Tool;
@@ -18,7 +18,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("curl", Apt, &["curl"], &[Cluster, Containers, Package, Examples]),
     Tool::new("dpkg", Apt, &["dpkg-deb"], &[Package]),
     Tool::new("git", Apt, &["git"], &[Cluster]),
-    Tool::new("golang-go", Apt, &["go", "gofmt"], &[Examples]),
+    Tool::new("golang-go", Apt, &["go", "gofmt"], &[Examples, Training]),
     Tool::new("jq", Apt, &["jq"], &[Helm]),
     Tool::new("libfaketime", Apt, &[], &[Cluster, Faults]).checked_by(&[HAS_FAKETIME]),
     Tool::new("lmdb-utils", Apt, &["mdb_stat"], &[Cluster, Containers]),
@@ -46,10 +46,10 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
         "ls /usr/lib/cni/bridge || ls target/tools/containernetworking-plugins/usr/lib/cni/bridge",
     ]),
     // It depends on systemd's headers, so installing it can upgrade and restart systemd.
-    Tool::new("golang-etcd-server-dev", Unpacked, &[], &[Examples])
+    Tool::new("golang-etcd-server-dev", Unpacked, &[], &[Examples, Training])
         .checked_by(&["etcd=usr/share/gocode/src/go.etcd.io/etcd
         ls /$etcd || ls target/tools/golang-etcd-server-dev/$etcd"]),
-    Tool::new("haproxy", Unpacked, &["haproxy"], &[Cluster, Faults, Console])
+    Tool::new("haproxy", Unpacked, &["haproxy"], &[Cluster, Faults, Console, Training])
         .checked_by(&["haproxy -v"]),
     Tool::new("procps", Unpacked, &["pgrep", "sysctl"], &[Helm]),
     Tool::new("prometheus", Unpacked, &["prometheus", "promtool"], &[Cluster, Containers, Helm]),

@@ -1,4 +1,4 @@
-//! Runs the commands of setup, with the installed tools in `PATH`.
+//! Runs commands with the installed tools in `PATH`.
 
 use std::io;
 use std::path::Path;
@@ -8,14 +8,14 @@ use super::search_path;
 use crate::cargo;
 
 /// Returns a command at the workspace root, whose output is not translated.
-pub(super) fn command(root: &Path, program: &str) -> Command {
+pub(crate) fn command(root: &Path, program: &str) -> Command {
     let mut command = cargo::command(root, program);
     command.env("PATH", search_path(root)).env("LC_ALL", "C");
     command
 }
 
 /// Runs the command, and returns its output. The error contains what the command printed.
-pub(super) fn run(command: &mut Command) -> io::Result<String> {
+pub(crate) fn run(command: &mut Command) -> io::Result<String> {
     let program = command.get_program().display().to_string();
     let output = command
         .output()
@@ -35,7 +35,7 @@ pub(super) fn shell(root: &Path, line: &str) -> io::Result<String> {
 }
 
 /// Whether the program is under `target/tools` or in `PATH`.
-pub(super) fn exists(root: &Path, program: &str) -> bool {
+pub(crate) fn exists(root: &Path, program: &str) -> bool {
     std::env::split_paths(&search_path(root)).any(|folder| folder.join(program).is_file())
 }
 
