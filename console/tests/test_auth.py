@@ -2,7 +2,7 @@
 
 import re
 
-from browser import ConsoleTest
+from browser import NARROW, WIDE, ConsoleTest
 
 
 class Auth(ConsoleTest):
@@ -83,6 +83,16 @@ class Auth(ConsoleTest):
         self.page.see("#tokens", f"batch\treader\t{made['id']}")
         self.page.fill("filter", "batch")
         self.page.see_all("td strong", ["batch"])
+
+    def test_the_audit_log_fits_a_window_of_any_width(self):
+        self.cluster.create("long" * 15)
+        self.visit("operations")
+        self.sign_in(self.cluster.token)
+        for size in [NARROW, (800, 800), (1200, 800), WIDE]:
+            self.page.resize(size)
+            self.page.see("#audit tbody tr", re.compile("(?s)token:.*create coll.*(long){15}"))
+            overflow = "return arguments[0].scrollWidth - arguments[0].clientWidth"
+            self.assertEqual(self.page.run(overflow, self.page.find("#audit .table")), 0, size)
 
     def test_the_audit_log_shows_the_newest_changes_first(self):
         for number in range(30):

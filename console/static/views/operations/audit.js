@@ -43,7 +43,7 @@ function recordTable({ records, hasOlder }, hasNewer) {
     table(records, (it) => it.number, [
       { title: "No.", class: "number wide", cell: (it) => it.number },
       { title: "Time (UTC)", class: "time", cell: (it) => it.time.slice(0, 19).replace("T", " ") },
-      { title: "Principal", cell: (it) => it.principal },
+      { title: "Principal", class: "principal", cell: (it) => it.principal },
       { title: "From", class: "wide", cell: (it) => it.address },
       { title: "Action", cell: (it) => it.action.replaceAll("_", " ") },
       { title: "Details", class: "details", cell: (it) => h("span", "name", details(it)) },
