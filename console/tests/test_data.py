@@ -29,6 +29,20 @@ class Browsing(ConsoleTest):
         self.visit("data", "limited")
         self.page.wait("a warning", lambda: "90%" in "".join(self.page.texts("#summary .warning")))
 
+    def test_the_list_marks_a_quota_that_is_used_up_or_nearly_so(self):
+        for name, quota in [("quota-free", 9000), ("quota-full", 500), ("quota-near", 1000)]:
+            self.cluster.put(name, "key", "v" * 833)
+            self.cluster.json("PATCH", f"/v1/collections/{name}", {"quota_bytes": quota})
+        self.page.wait(
+            "the quota to be measured",
+            lambda: self.cluster.json("GET", "/v1/collections/quota-full")["quota"]["exceeded"],
+        )
+        self.visit("data")
+        self.page.fill("filter", "quota-")
+        self.page.see_all("[data-key=quota-full] .error", ["quota used up"])
+        self.page.see_all("[data-key=quota-near] .warning", ["90% of quota"])
+        self.page.see_all("[data-key=quota-free] .badge", ["hashed"])
+
     def test_collections_show_their_layout_and_size(self):
         self.cluster.create("sized-a", "ordered")
         self.cluster.put("sized-a", "key", "value")

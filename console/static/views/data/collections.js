@@ -13,6 +13,7 @@ import { h } from "../../lib/dom.js";
 import { NONE, number, size } from "../../lib/format.js";
 import { poll } from "../../lib/poll.js";
 import { link, onParameters } from "../../lib/route.js";
+import { quotaWarning } from "./quota.js";
 
 /** @import { Collection, Description } from "../../api/collections.js" */
 /** @import { Context } from "../../lib/route.js" */
@@ -83,7 +84,11 @@ function collectionTable(collections, descriptions) {
   return table(collections, (it) => it.name, [
     {
       title: "Name",
-      cell: (it) => h("a", { href: link("data", it.name) }, collectionName(it.name)),
+      cell: (it) => [
+        h("a", { href: link("data", it.name) }, collectionName(it.name)),
+        " ",
+        quotaWarning(descriptions.get(it.name)?.quota),
+      ],
     },
     { title: "Layout", cell: (it) => badge(it.layout) },
     { title: "Rows", class: "number", cell: described((it) => number(it.rows)) },
