@@ -19,6 +19,8 @@ pub(super) struct Links(BTreeMap<NodeId, LinkState>);
 struct LinkState {
     /// The time since the last hello or response.
     unheard: Duration,
+    /// For how long this process has watched the link.
+    watched: Duration,
     blocked: Duration,
     report: Option<Arc<ProgressReport>>,
 }
@@ -39,7 +41,9 @@ impl Links {
             let Some(peer) = view.peers.get(id) else { continue };
             let link = self.0.entry(*id).or_default();
             link.unheard = peer.contact.absence(member.incarnation).min(link.unheard + TICK);
-            link.blocked = blocked_for(view, *id);
+            link.watched += TICK;
+            // After a restart, the peer's report includes the time for which this node was down.
+            link.blocked = blocked_for(view, *id).min(link.watched);
             link.report = view.report(*id);
         }
     }

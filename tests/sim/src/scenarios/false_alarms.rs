@@ -13,7 +13,7 @@ use crate::scene::{Checked, Scene, ensure, same};
 use crate::wire::LinkFault;
 
 /// Waits that are no node's fault.
-pub const ALL: [Scenario; 6] = [
+pub const ALL: [Scenario; 7] = [
     Scenario::new("long_apply_everywhere", 3, long_apply)
         .about("An entry that takes 20 s on the followers and 30 s on the leader blames nobody"),
     Scenario::new("overloaded_disks", 3, |scene| scene.under_load(overloaded_disks))
@@ -22,6 +22,8 @@ pub const ALL: [Scenario; 6] = [
         .about("A value that takes 8 s on each link blames nobody, and causes no election"),
     Scenario::pair("restarts_blame_nobody", restarts)
         .about("No node is at fault after an election, a long outage or a restart of all nodes"),
+    Scenario::new("downtime_is_no_stall", 3, downtime_is_no_stall)
+        .about("A restarted node does not report its downtime as blocked connections"),
     Scenario::new("all_disks_fill_up", 3, all_disks_fill_up)
         .about("Nodes whose disks are all full stay in service"),
     Scenario::new("idle_after_a_snapshot", 3, idle_after_a_snapshot)
@@ -101,6 +103,22 @@ fn restarts(scene: &mut Scene<'_, '_>) -> Checked {
     scene.restart_all();
     pass_blameless(scene, 8, &[])?;
     pass_blameless(scene, 1, &scene.connected())
+}
+
+fn downtime_is_no_stall(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let follower = scene.after(leader, 1);
+    scene.crash(follower);
+    scene.submit(leader);
+    scene.pass(10 * SECOND)?;
+
+    scene.start(follower);
+    for _ in 0..50 {
+        scene.pass(SECOND / 10)?;
+        let stalls = own_stalls(scene.testbed, follower);
+        ensure(stalls.is_empty(), || format!("the restarted node reports {stalls:?}"))?;
+    }
+    Ok(())
 }
 
 fn all_disks_fill_up(scene: &mut Scene<'_, '_>) -> Checked {
