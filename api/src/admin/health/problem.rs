@@ -384,6 +384,11 @@ fn lag(group: &GroupHealth, problems: &mut Vec<ClusterProblem>) {
 }
 
 fn endpoints(report: &Report, problems: &mut Vec<ClusterProblem>) {
+    // A node that is down is one problem, although its endpoint is silent too.
+    let is_down = |node: &&NodeHealth| !node.reachable && node.state != Some(NodeState::Leaving);
+    let silent = report.endpoints.iter().filter(|endpoint| endpoint.silence.is_some());
+    let is_explained = silent.count() <= report.nodes.iter().filter(is_down).count();
+
     for endpoint in &report.endpoints {
         if let Some(node) = endpoint.node.as_ref().filter(|_| endpoint.removed) {
             problems.push(ClusterProblem::new(
@@ -391,11 +396,14 @@ fn endpoints(report: &Report, problems: &mut Vec<ClusterProblem>) {
                 "stop that node, and remove it from --endpoints",
             ));
         }
-        if let Some(silence) = &endpoint.silence {
-            problems.push(ClusterProblem::new(
-                format!("{} returned no status: {silence}", endpoint.address),
-                "check that a node is running there, and that --cacert has its certificate's CA",
-            ));
+
+        let Some(silence) = &endpoint.silence else { continue };
+        let what = format!("{} returned no status: {silence}", endpoint.address);
+        if silence.to_lowercase().contains("certificate") {
+            problems
+                .push(ClusterProblem::new(what, "check that --cacert has its certificate's CA"));
+        } else if !is_explained {
+            problems.push(ClusterProblem::new(what, "check that a node is running there"));
         }
     }
 }

@@ -117,7 +117,7 @@ fn a_node_that_is_gone_is_the_first_thing_one_reads() {
     let rest = [seen(status("a", &["b"], 99)), seen(status("b", &["a"], 99)), silent("c")];
     let expected = "\
 cluster c1: 3 nodes, 2 groups, 1024 shards
-4 problems; tolerates no further loss
+3 problems; tolerates no further loss
 
 NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
 a     1   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
@@ -134,11 +134,16 @@ problem: group 0 loses its majority if one of its 2 live replicas fails
 
 problem: c is not reachable
    hint: check that its process is running, and read its log
-
-problem: https://c:1 returned no status: refused
-   hint: check that a node is running there, and that --cacert has its certificate's CA
 ";
     assert_eq!(shown(&rest, OutputFormat::Table), expected);
+}
+
+#[test]
+fn a_silent_endpoint_is_a_problem_unless_a_node_that_is_down_explains_it() {
+    let silence = "https://c:1 returned no status: refused".to_owned();
+    assert!(problem_texts(&[seen(status("a", &NAMES, 99)), silent("c")]).contains(&silence));
+    let two_silent = [seen(status("a", &["b"], 99)), silent("c"), silent("d")];
+    assert!(problem_texts(&two_silent).contains(&silence));
 }
 
 #[test]
@@ -174,7 +179,7 @@ fn json_has_everything_and_what_is_wrong_with_it() {
     assert_eq!(json["groups"][1]["state_bytes"], 1_300_000);
     assert_eq!(json["groups"][1]["snapshot"]["file"], "state_40.gz");
     assert_eq!(json["endpoints"][1]["node"], serde_json::Value::Null);
-    assert_eq!(json["problems"].as_array().unwrap().len(), 4);
+    assert_eq!(json["problems"].as_array().unwrap().len(), 3);
 }
 
 #[test]
