@@ -117,7 +117,8 @@ fn new_token(NewToken { id, token, changed }: &NewToken, format: OutputFormat) -
             json!({"id": id, "token": token, "unconfirmed": changed.unconfirmed}).to_string()
         }
     };
-    (text + "\n", format!("save token {id} now: it cannot be shown again{}", unconfirmed(changed)))
+    let note = format!("the token went to stdout, and cannot be shown again; its id is {id}");
+    (text + "\n", note + &unconfirmed(changed))
 }
 
 /// Formats the message `what`, followed by the nodes that have not confirmed the change.

@@ -94,7 +94,7 @@ pub(super) async fn run(
                 false => writer.client.create_collection(name).await,
             })?;
             // Scripts rely on the word in the other formats.
-            let state = if format == OutputFormat::Table { "exists" } else { "there" };
+            let state = if format == OutputFormat::Table { "ready" } else { "there" };
             collection(name, state, format).into()
         }
         CollectionsCommand::Show { name } => {
