@@ -23,6 +23,8 @@ def call(method, path, allow=(), **options):
 call("PUT", "collections/app", json={"layout": "ordered"})
 
 call("PUT", "kv/app/color", data=b"red")
+# A watch from this revision has every later change. A row's version may be older than the history.
+revision = call("GET", "kv/app", params={"prefix": "color"}).json()["revision"]
 row = call("GET", "kv/app/color")
 print("read:", row.text)
 
@@ -33,7 +35,7 @@ for color in ["green", "blue"]:
     print("wrote:" if write.ok else "conflict:", color)
 
 # Watch for the first change after the read. A message without events only reports progress.
-query = {"key": "color", "cursor": row.headers["Rdb-Version"], "format": "ndjson"}
+query = {"key": "color", "cursor": revision, "format": "ndjson"}
 with call("GET", "watch/app", params=query, stream=True) as watch:
     for message in map(json.loads, watch.iter_lines()):
         if "error" in message:
