@@ -85,5 +85,8 @@ pub const DELETE_ADMISSION: u32 = 6;
 /// Pruning backups, which needs the retention that every node publishes in the destination.
 pub const BACKUP_POLICIES: u32 = 6;
 
+/// Numeric comparisons and pushes in transactions.
+pub const NUMBER_AND_PUSH: u32 = 6;
+
 /// The highest version that this build supports.
 pub const LATEST: u32 = 6;

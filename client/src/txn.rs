@@ -107,12 +107,12 @@ pub enum OpResult {
         /// Whether the range has more rows.
         more: bool,
     },
-    /// The result of a put, an append or an increment.
+    /// The result of a put, an update, an append, an increment or a push.
     #[non_exhaustive]
     Written {
         /// The row's new version.
         version: u64,
-        /// The new value, after an append or an increment.
+        /// The new value after an append or an increment, or the last number of a push.
         value: Option<Bytes>,
         /// The row before the write, if it existed and [`Op::previous`] was set.
         previous: Option<Entry>,
@@ -170,10 +170,17 @@ impl Txn {
 }
 
 impl Compare {
-    /// Compares the value, in byte order.
+    /// Compares the value, in byte order, so `"9"` is above `"10"`. See [`Self::number`].
     #[must_use]
     pub fn value(keys: Keys, relation: Relation, value: impl AsRef<[u8]>) -> Self {
         Self::new(&keys.explicit().with("value", value), relation)
+    }
+
+    /// Compares the value as a decimal integer, which is 0 for a missing row. No relation holds
+    /// for any other value.
+    #[must_use]
+    pub fn number(keys: Keys, relation: Relation, number: i64) -> Self {
+        Self::field(keys, relation, "number", number.into())
     }
 
     /// Compares the revision of the last write, which is 0 for a missing row.
@@ -238,6 +245,43 @@ impl Op {
     #[must_use]
     pub fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         Self::new("put", &Keys::key(key).with("value", value))
+    }
+
+    /// Changes the value of an existing row. It keeps its TTL or lease, unless [`Self::ttl`] or
+    /// [`Self::lease`] sets another. If the row is missing, the code is `no_such_key`.
+    #[must_use]
+    pub fn update(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        Self::new("update", &Keys::key(key).with("value", value))
+    }
+
+    /// Gives an existing row a new TTL, and keeps its value.
+    #[must_use]
+    pub fn update_ttl(key: impl AsRef<[u8]>, ttl: Duration) -> Self {
+        Self::new("update", &Keys::key(key)).ttl(ttl)
+    }
+
+    /// Binds an existing row to a lease, and keeps its value.
+    #[must_use]
+    pub fn update_lease(key: impl AsRef<[u8]>, lease: LeaseId) -> Self {
+        Self::new("update", &Keys::key(key)).lease(lease)
+    }
+
+    /// Increments the row `key` by the number of values, and creates an entry for each, such as
+    /// `key/00000000000000000001`. A TTL or lease applies only to the entries.
+    #[must_use]
+    pub fn push(key: impl AsRef<[u8]>, values: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
+        let values = Vec::from_iter(values);
+        let mut fields = values.iter().map(AsRef::as_ref).chain([key.as_ref()]);
+        let is_text = fields.all(|bytes| str::from_utf8(bytes).is_ok());
+        let encode = |bytes: &[u8]| match is_text {
+            true => String::from_utf8_lossy(bytes).into_owned(),
+            false => STANDARD.encode(bytes),
+        };
+
+        Self { name: "push", fields: Object::new() }
+            .with("key", encode(key.as_ref()))
+            .with("values", Value::from_iter(values.iter().map(|value| encode(value.as_ref()))))
+            .with("encoding", if is_text { "text" } else { "base64" })
     }
 
     /// Appends to a row's value.

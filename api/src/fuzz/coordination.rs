@@ -17,7 +17,7 @@ use crate::query::{
 };
 use crate::row::{Attributes, KeyRange, LeaseId, Lifetime, Lineage, Row};
 use crate::topology::{self, TopologyChange};
-use crate::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
+use crate::txn::{Compare, Keep, OpResult, Operand, Push, RangeRead, Relation, Txn, TxnOp};
 use crate::txn::{TxnOutcome, TxnResults};
 use crate::watch::{Cause, Event, EventKind, Positions};
 use crate::{
@@ -97,7 +97,17 @@ const TXN: &str = "07 01 02 00000006 \
     02 01 000000016b 0000000176 00 01 #6 00 00 01 \
     00000002 03 00000000 00 00  04 00000000 00000000 00000000";
 
-fn actions() -> [(Action, &'static str); 23] {
+fn guarded_push() -> Txn {
+    let operand = Operand::Number(-2);
+    let compare = Compare { range: KeyRange::default(), relation: Relation::Less, operand };
+    let push = Push { key: "k".into(), values: vec!["v".into()], lifetime: Lifetime::Ttl(6) };
+    Txn { compare: vec![compare], then: vec![TxnOp::Push(push)], otherwise: Vec::new() }
+}
+
+const GUARDED_PUSH: &str = "07 01 02 00000001 00000000 00 03 06 fffffffffffffffe \
+    00000001 06 000000016b 00000001 0000000176 01 #6  00000000";
+
+fn actions() -> [(Action, &'static str); 24] {
     let write = |lifetime, ordered| Action::Write { operation: put(), lifetime, ordered };
     let grant = |id| Action::Lease(LeaseOp::Grant { id, ttl_ms: 7, owner: "o".into() });
     let maintain = Action::Maintain;
@@ -110,6 +120,7 @@ fn actions() -> [(Action, &'static str); 23] {
         (write(Lifetime::Ttl(6), false), "07 01 01 01 000000016b 0000000176 00 01 #6 00"),
         (write(Lifetime::Lease(lease()), true), "07 01 01 01 000000016b 0000000176 00 02 #9 01"),
         (Action::Txn(txn()), TXN),
+        (Action::Txn(guarded_push()), GUARDED_PUSH),
         (grant(None), "07 01 03 01 00 #7 000000016f"),
         (grant(Some(lease())), "07 01 03 01 01 #9 #7 000000016f"),
         (Action::Lease(LeaseOp::Renew(lease())), "07 00 03 02 #9"),
@@ -193,7 +204,10 @@ fn the_outcomes_of_cluster_version_four_never_change() {
     use Verdict::{Compacted, FutureRevision, LeaseFull, NoSuchLease, NotANumber, Overflow};
     let verdicts = [NoSuchLease, LeaseFull, Compacted, FutureRevision, NotANumber, Overflow];
     assert_eq!(verdicts.map(Verdict::tag), [6, 7, 8, 9, 10, 11]);
-    assert_eq!([Verdict::NoSuchKey, Verdict::Loading].map(Verdict::tag), [12, 13]);
+    assert_eq!(
+        [Verdict::NoSuchKey, Verdict::Loading, Verdict::KeyTaken].map(Verdict::tag),
+        [12, 13, 14]
+    );
     let ran = TxnOutcome { revision: 4, changed: true, branches: vec![true, false] };
     let outcome = Outcome::from(ran.clone());
     assert_eq!(TxnOutcome::decode(&outcome), Ok(ran));
@@ -203,6 +217,16 @@ fn the_outcomes_of_cluster_version_four_never_change() {
     assert!(encoded.ends_with(&hex_of("00 00 #4 01 00000006 00000002 01 00  07")), "{encoded}");
     let results = CommandResults(verdicts.map(|it| executed(Outcome::bare(it, 1))).into());
     assert_eq!(CommandResults::decode(results.encode()), Ok(results));
+}
+
+#[test]
+fn a_number_or_a_push_needs_cluster_version_six_at_any_depth() {
+    let number = Txn { then: Vec::new(), ..guarded_push() };
+    let push = Txn { compare: Vec::new(), ..guarded_push() };
+    for nested in [number, push] {
+        let txn = Txn { otherwise: vec![TxnOp::Txn(nested)], ..Txn::default() };
+        assert_eq!(Action::Txn(txn).cluster_version(), 6);
+    }
 }
 
 #[test]

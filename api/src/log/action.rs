@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::codec::{Malformed, Reader};
 use crate::command::Operation;
 use crate::encode::Encode;
-use crate::limits::{KEY_BYTES_MAX_V3, TXN_OPS_MAX, VALUE_BYTES_HARD_MAX};
+use crate::limits::{KEY_BYTES_MAX_V3, VALUE_BYTES_HARD_MAX};
 use crate::load::Load;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::Txn;
@@ -203,16 +203,12 @@ impl Action {
         match self.as_plain() {
             Some(operation) if operation.key().len() > KEY_BYTES_MAX_V3 => version::LONG_KEYS,
             Some(operation) => operation.cluster_version(),
-            None if matches!(self, Self::Maintain(Maintenance::DiscardHistory(_))) => {
-                version::TRIM_NEWEST
-            }
-            None if matches!(self, Self::Lease(LeaseOp::RevokeWithin { .. })) => {
-                version::SCOPED_REVOKE
-            }
-            None if matches!(self, Self::Txn(txn) if txn.width() > TXN_OPS_MAX) => {
-                version::WIDE_TXNS
-            }
-            None => version::COORDINATION,
+            None => match self {
+                Self::Maintain(Maintenance::DiscardHistory(_)) => version::TRIM_NEWEST,
+                Self::Lease(LeaseOp::RevokeWithin { .. }) => version::SCOPED_REVOKE,
+                Self::Txn(txn) => txn.cluster_version(),
+                _ => version::COORDINATION,
+            },
         }
     }
 

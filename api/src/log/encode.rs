@@ -100,6 +100,7 @@ encode_with! {
     bool: |it, to| to.put_u8(u8::from(*it)), |reader| reader.flag("flag");
     u32: |it, to| to.put_u32(*it), |reader| reader.u32("number");
     u64: |it, to| to.put_u64(*it), |reader| reader.u64("number");
+    i64: |it, to| to.put_i64(*it), |reader| reader.u64("number").map(u64::cast_signed);
     Bytes: |it, to| put_bytes(to, it), |reader| reader.bytes("bytes");
     String: |it, to| put_bytes(to, it.as_bytes()), |reader| reader.text("text");
     ShardId: |it, to| to.put_u16(it.0), |reader| reader.u16("shard").map(Self);

@@ -87,6 +87,8 @@ pub enum Verdict {
     NoSuchKey,
     /// The collection has an unfinished bulk load, so nothing changed.
     Loading,
+    /// A push cannot create the entry with the outcome's number, so nothing changed.
+    KeyTaken,
 }
 
 /// Why a command in the log was rejected instead of run.
@@ -152,6 +154,7 @@ impl Verdict {
             Self::Overflow => 11,
             Self::NoSuchKey => 12,
             Self::Loading => 13,
+            Self::KeyTaken => 14,
         }
     }
 
@@ -172,6 +175,7 @@ impl Verdict {
             11 => Self::Overflow,
             12 => Self::NoSuchKey,
             13 => Self::Loading,
+            14 => Self::KeyTaken,
             _ => return Err(Malformed::UnknownTag { field: "verdict", tag: tag.into() }),
         })
     }

@@ -4,15 +4,18 @@
 //! that precede it in the transaction. All writes share one revision.
 
 mod check;
+mod push;
 mod result;
 
 use bytes::Bytes;
 
 use crate::command::Operation;
+use crate::limits::TXN_OPS_MAX;
 use crate::row::{KeyRange, LeaseId, Lifetime};
-use crate::{encode_enum, encode_struct};
+use crate::{encode_enum, encode_struct, version};
 
 pub use check::InvalidTxn;
+pub use push::Push;
 pub use result::{OpResult, TxnOutcome, TxnResults};
 
 /// A transaction.
@@ -96,6 +99,8 @@ pub enum Operand {
     Writes(u64),
     /// The lease that it is bound to.
     Lease(Option<LeaseId>),
+    /// The value, parsed as an increment does. No relation holds if it is not a number.
+    Number(i64),
 }
 
 encode_enum!(Operand {
@@ -104,6 +109,7 @@ encode_enum!(Operand {
     3 => Created(revision),
     4 => Writes(writes),
     5 => Lease(lease),
+    6 => Number(number),
 });
 
 /// One operation in a branch of a transaction.
@@ -125,6 +131,8 @@ pub enum TxnOp {
         /// Whether the result includes the row as it was before.
         previous: bool,
     },
+    /// Creates rows under the next numbers of a counter.
+    Push(Push),
     /// Deletes rows.
     Delete {
         /// The rows.
@@ -142,6 +150,7 @@ encode_enum!(TxnOp {
     3 => Delete { range, previous },
     4 => Txn(txn),
     5 => Select(read),
+    6 => Push(push),
 });
 
 /// The parts of a row that a put leaves as they are. If there are any, the row must exist, or the
@@ -211,6 +220,17 @@ impl Txn {
         self.with_nested().flat_map(|txn| txn.then.iter().chain(&txn.otherwise))
     }
 
+    /// The pushes of both branches, at any depth.
+    pub fn all_pushes(&self) -> impl Iterator<Item = &Push> {
+        self.all_ops().filter_map(|op| if let TxnOp::Push(push) = op { Some(push) } else { None })
+    }
+
+    /// The number of operations in both branches. A push counts once for each of its entries.
+    pub fn op_count(&self) -> usize {
+        let count = |op: &TxnOp| if let TxnOp::Push(push) = op { push.values.len() } else { 1 };
+        self.all_ops().map(count).sum()
+    }
+
     /// The compares, at any depth.
     pub fn all_compares(&self) -> impl Iterator<Item = &Compare> {
         self.with_nested().flat_map(|txn| &txn.compare)
@@ -223,6 +243,7 @@ impl Txn {
             | TxnOp::Select(RangeRead { range, .. })
             | TxnOp::Delete { range, .. } => range.as_key(),
             TxnOp::Write { operation, .. } => Some(operation.key()),
+            TxnOp::Push(push) => Some(&push.key),
             TxnOp::Txn(_) => None,
         });
         self.all_compares().filter_map(|compare| compare.range.as_key()).chain(in_ops)
@@ -235,7 +256,23 @@ impl Txn {
 
     /// Whether either branch writes a row.
     pub fn grows_state(&self) -> bool {
-        self.all_ops().any(|op| matches!(op, TxnOp::Write { .. }))
+        self.all_ops().any(|op| matches!(op, TxnOp::Write { .. } | TxnOp::Push(_)))
+    }
+
+    /// The [cluster version](crate::version) from which all nodes can decode it.
+    pub fn decodable_from(&self) -> u32 {
+        let is_numeric = |compare: &Compare| matches!(compare.operand, Operand::Number(_));
+        if self.all_compares().any(is_numeric) || self.all_pushes().next().is_some() {
+            version::NUMBER_AND_PUSH
+        } else {
+            version::COORDINATION
+        }
+    }
+
+    /// The cluster version from which it may be in the log.
+    pub(crate) fn cluster_version(&self) -> u32 {
+        let for_width = if self.width() > TXN_OPS_MAX { version::WIDE_TXNS } else { 0 };
+        self.decodable_from().max(for_width)
     }
 
     /// The length of all its keys and values.
@@ -249,6 +286,7 @@ impl Txn {
             | TxnOp::Select(RangeRead { range, .. })
             | TxnOp::Delete { range, .. } => range.bytes(),
             TxnOp::Write { operation, .. } => operation.size(),
+            TxnOp::Push(push) => push.bytes(),
             TxnOp::Txn(_) => 0,
         });
         compares.chain(ops).sum()

@@ -25,7 +25,7 @@ pub enum RequestError {
     )]
     NotANumber,
     /// The result of an increment does not fit a 64-bit integer.
-    #[error("the sum would overflow a signed 64-bit integer")]
+    #[error("the sum would overflow a signed 64-bit integer, or a push's counter is negative")]
     Overflow,
     /// A write by value found a different value under the key that is derived from it.
     #[error(
@@ -260,8 +260,17 @@ pub enum RequestError {
     #[error("the lock is held by another lease")]
     Locked,
     /// A put was to keep the value or the lease of a row that does not exist.
-    #[error("the key does not exist, so it has no value or lease to keep")]
+    #[error("the key does not exist, so it has no value, TTL or lease to keep")]
     NoSuchKey,
+    /// A push would create a key that exists, or that another operation changes.
+    #[error(
+        "entry {number} of a push exists, or another operation changes its key; keep the counter \
+         at or above its last entry"
+    )]
+    KeyTaken {
+        /// The entry's number.
+        number: u64,
+    },
     /// The collection has an unfinished bulk load.
     #[error(
         "the collection is being imported; if that import has ended, drop the collection with \
@@ -310,6 +319,7 @@ impl RequestError {
             (Verdict::NotANumber, _) => Self::NotANumber,
             (Verdict::Overflow, _) => Self::Overflow,
             (Verdict::NoSuchKey, _) => Self::NoSuchKey,
+            (Verdict::KeyTaken, _) => Self::KeyTaken { number },
             (Verdict::Loading, _) => Self::Loading,
             (Verdict::TooLarge, None) => Self::TxnTooLarge,
             (Verdict::TooLarge, _) => {
@@ -362,6 +372,7 @@ impl RequestError {
             | Self::TooManyLeases
             | Self::Locked
             | Self::NoSuchKey
+            | Self::KeyTaken { .. }
             | Self::Loading
             | Self::NotEmpty => Applied::No,
             // An earlier attempt under this id may have run.
@@ -408,6 +419,7 @@ impl RequestError {
             Self::TooManyLeases => "too_many_leases",
             Self::Locked => "locked",
             Self::NoSuchKey => "no_such_key",
+            Self::KeyTaken { .. } => "key_taken",
             Self::Loading => "loading",
             Self::NotEmpty => "not_empty",
         }

@@ -3,7 +3,7 @@
 use super::{Consistency, Route};
 use crate::limits::TXN_OPS_MAX;
 use crate::row::{LeaseId, Lifetime};
-use crate::txn::{InvalidTxn, OpResult, Txn, TxnOp};
+use crate::txn::{InvalidTxn, OpResult, Push, Txn, TxnOp};
 
 /// A transaction that is within all limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,8 @@ impl Transaction {
     /// The leases that either branch binds rows to.
     pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
         self.txn.all_ops().filter_map(|op| match op {
-            TxnOp::Write { lifetime: Lifetime::Lease(id), .. } => Some(*id),
+            TxnOp::Write { lifetime: Lifetime::Lease(id), .. }
+            | TxnOp::Push(Push { lifetime: Lifetime::Lease(id), .. }) => Some(*id),
             _ => None,
         })
     }

@@ -250,6 +250,8 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "not_a_number" | "overflow" => {
             (Exit::Conflict, "nothing changed; `rdbctl get` shows the row")
         }
+        "key_taken" => (Exit::Conflict, "nothing changed; `rdbctl scan` shows the entries"),
+        "no_such_key" => (Exit::NotFound, "nothing changed; use `put` to create the row"),
         "not_text" => (Exit::Failure, "`rdbctl get` and `rdbctl scan` read any bytes by key"),
         "bad_cursor" => (Exit::Usage, "start again without --cursor or --revision"),
         "idempotency_key_reused" => {

@@ -170,7 +170,7 @@ fn is_short_txn(Txn { compare, then, otherwise }: &Txn) -> bool {
         TxnOp::Read(RangeRead { range, .. })
         | TxnOp::Select(RangeRead { range, .. })
         | TxnOp::Delete { range, .. } => range.as_key().is_some(),
-        TxnOp::Write { .. } => true,
+        TxnOp::Write { .. } | TxnOp::Push(_) => true,
         TxnOp::Txn(_) => false,
     };
     compare.len() + then.len().max(otherwise.len()) <= SHORT_KEYS_MAX

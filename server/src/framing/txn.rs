@@ -16,6 +16,8 @@ const TXN_COMPARE: u32 = 1;
 const TXN_THEN: u32 = 2;
 const TXN_OTHERWISE: u32 = 3;
 const OP_TXN: &[u32] = &[7];
+const OP_PUSH: &[u32] = &[8];
+const PUSH_VALUES: u32 = 2;
 
 /// Why a transaction must not be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,12 +32,13 @@ pub(crate) enum Undecodable {
 
 /// Checks the number of compares and operations in an encoded request, and their depth.
 pub(crate) fn check_counts(request: &[u8]) -> Result<(), Undecodable> {
-    let mut counts = Counts { nested: OP_TXN, ops_max: TXN_OPS_MAX, ..Counts::default() };
+    let mut counts =
+        Counts { nested: OP_TXN, push: OP_PUSH, ops_max: TXN_OPS_MAX, ..Counts::default() };
     fields(request, &[REQUEST_TXN]).try_for_each(|txn| counts.add(txn?, 1))
 }
 
-/// Like [`check_counts`], for one of etcd's transactions. It differs only in the field of an
-/// operation that holds a `nested` one, and in its limit.
+/// Like [`check_counts`], for one of etcd's transactions. It has no pushes, another field for a
+/// `nested` transaction, and another limit.
 pub(crate) fn check_txn(
     txn: &[u8],
     nested: &'static [u32],
@@ -47,9 +50,11 @@ pub(crate) fn check_txn(
 #[derive(Default)]
 struct Counts {
     nested: &'static [u32],
+    push: &'static [u32],
     ops_max: usize,
     compares: usize,
     ops: usize,
+    pushed_values: usize,
 }
 
 impl Counts {
@@ -64,7 +69,17 @@ impl Counts {
             return Err(InvalidTxn::TooManyOps.into());
         }
         for op in ops() {
-            fields(op?, self.nested).try_for_each(|txn| self.add(txn?, depth + 1))?;
+            let op = op?;
+            fields(op, self.push).try_for_each(|push| self.add_push(push?))?;
+            fields(op, self.nested).try_for_each(|txn| self.add(txn?, depth + 1))?;
+        }
+        Ok(())
+    }
+
+    fn add_push(&mut self, push: &[u8]) -> Result<(), Undecodable> {
+        self.pushed_values += fields(push, &[PUSH_VALUES]).count();
+        if self.pushed_values > self.ops_max {
+            return Err(InvalidTxn::TooManyOps.into());
         }
         Ok(())
     }
@@ -122,6 +137,17 @@ mod tests {
         // An operation of two bytes, which declare a transaction of two more.
         assert_eq!(check_txn(b"\x12\x02\x3a\x02\x12\0", OP_TXN, 2), Err(Undecodable::Malformed));
         assert_eq!(check_txn(b"\x12\x04\x3a\x02\x12\0", OP_TXN, 2), Ok(()));
+    }
+
+    #[test]
+    fn pushed_values_are_counted() {
+        let two_pushes = |count| {
+            let push = kv::txn_op::Push { values: vec!["".into(); count], ..Default::default() };
+            let then = vec![kv::TxnOp { op: Some(Op::Push(push)) }; 2];
+            checked(nested(kv::Transaction { then, ..Default::default() }))
+        };
+        assert_eq!(two_pushes(TXN_OPS_MAX / 2), Ok(()));
+        assert_eq!(two_pushes(TXN_OPS_MAX / 2 + 1), Err(InvalidTxn::TooManyOps.into()));
     }
 
     #[test]

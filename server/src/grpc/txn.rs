@@ -3,7 +3,7 @@
 use api::limits::RANGE_ROWS_DEFAULT;
 use api::row::{KeyRange, LeaseId};
 use api::service::{Call, Transacted, Transaction};
-use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, OpResult, Operand, Push, RangeRead, Relation, Txn, TxnOp};
 use api::wire::kv;
 use api::wire::kv::txn_op::Op;
 use api::wire::kv::{compare, txn_result};
@@ -72,12 +72,14 @@ fn condition(message: kv::Compare) -> Result<Compare, HttpError> {
     };
     let operand = match message.operand {
         Some(compare::Operand::Value(value)) => Operand::Value(value),
+        Some(compare::Operand::Number(number)) => Operand::Number(number),
         Some(compare::Operand::Version(version)) => Operand::Version(version),
         Some(compare::Operand::Created(revision)) => Operand::Created(revision),
         Some(compare::Operand::Writes(writes)) => Operand::Writes(writes),
         Some(compare::Operand::Lease(id)) => Operand::Lease(LeaseId::new(id)),
         None => {
-            let text = "a compare has no operand: give value, version, created, writes or lease";
+            let text =
+                "a compare has no operand: give value, number, version, created, writes or lease";
             return Err(HttpError::bad_request(text));
         }
     };
@@ -86,7 +88,8 @@ fn condition(message: kv::Compare) -> Result<Compare, HttpError> {
 
 fn op(message: kv::TxnOp) -> Result<TxnOp, HttpError> {
     let Some(op) = message.op else {
-        let text = "an operation is empty: give get, range, put, append, increment, delete or txn";
+        let text = "an operation is empty: give get, range, put, update, append, increment, push, \
+                    delete or txn";
         return Err(HttpError::bad_request(text));
     };
     Ok(match op {
@@ -126,6 +129,12 @@ fn op(message: kv::TxnOp) -> Result<TxnOp, HttpError> {
                 keep: Keep::NOTHING,
                 previous,
             }
+        }
+        Op::Update(kv::txn_op::Update { key, value, ttl_ms, lease, previous }) => {
+            bounds::update(key, value, lifetime(ttl_ms, lease)?, previous)?
+        }
+        Op::Push(kv::txn_op::Push { key, values, ttl_ms, lease }) => {
+            TxnOp::Push(Push { key, values, lifetime: lifetime(ttl_ms, lease)? })
         }
         Op::Delete(kv::txn_op::Delete { keys, previous }) => {
             TxnOp::Delete { range: required(keys, "delete")?, previous }

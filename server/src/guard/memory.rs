@@ -54,7 +54,7 @@ impl Guard {
     /// Reserves what a decoded transaction takes beyond its body.
     pub(super) fn reserve_decoded(&self, txn: &Txn) -> Result<Reservation, HttpError> {
         let budget = self.body_budget();
-        let parts = txn.all_ops().count() + txn.all_compares().count();
+        let parts = txn.op_count() + txn.all_compares().count();
         // It must fit beside the largest body (MEMORY-2).
         let bytes = (parts * TXN_PART_BYTES).min(budget.capacity() / 4);
         let mut reservation = Reservation::default();

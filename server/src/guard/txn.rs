@@ -14,8 +14,8 @@ use crate::auth::range;
 use crate::http::error::HttpError;
 
 impl Guard {
-    /// Authorizes and runs a transaction. The result of an append or an increment has no value if
-    /// the principal may not read the row (Z3).
+    /// Authorizes and runs a transaction. The result of an append, an increment or a push has no
+    /// value if the principal may not read the row (Z3).
     pub(crate) async fn txn(
         &self,
         call: Call,
@@ -65,6 +65,8 @@ fn may_run(principal: &Principal, collection: &str, txn: &Txn) -> Result<(), Htt
                     principal.may(Read, collection, Some(operation.key()))?;
                 }
             }
+            // Permissions are on prefixes, so one for the counter also covers its entries.
+            TxnOp::Push(push) => principal.may(Write, collection, Some(&push.key))?,
             TxnOp::Delete { range, previous } => {
                 principal.may_range(Write, collection, range)?;
                 if *previous {
@@ -83,6 +85,9 @@ fn withhold(role: &Role, collection: &str, ops: &[TxnOp], results: &mut [OpResul
         match pair {
             (TxnOp::Write { operation, .. }, OpResult::Written { value, .. }) => {
                 value.take_if(|_| !role.allows(Read, collection, operation.key()));
+            }
+            (TxnOp::Push(push), OpResult::Written { value, .. }) => {
+                value.take_if(|_| !role.allows(Read, collection, &push.key));
             }
             (TxnOp::Txn(txn), OpResult::Txn(nested)) => {
                 withhold(role, collection, txn.branch(nested.succeeded), &mut nested.results);

@@ -9,7 +9,7 @@ use api::limits::{
 use api::listing::{Delimiter, Projection};
 use api::row::{LeaseId, Lifetime};
 use api::service::{Consistency, InvalidWrite, Transaction, Write};
-use api::txn::{InvalidTxn, Txn};
+use api::txn::{InvalidTxn, Keep, Txn, TxnOp};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -69,6 +69,23 @@ pub(crate) fn lifetime(ttl_ms: Option<u64>, lease: Option<LeaseId>) -> Result<Li
             Err(HttpError::bad_request("ttl_ms and lease are both given: give one"))
         }
     }
+}
+
+/// Builds the put that keeps what an `update` omits.
+pub(crate) fn update(
+    key: Bytes,
+    value: Option<Bytes>,
+    lifetime: Lifetime,
+    previous: bool,
+) -> Result<TxnOp, HttpError> {
+    let keep = Keep { value: value.is_none(), lifetime: lifetime == Lifetime::Forever };
+    if keep.value && keep.lifetime {
+        return Err(HttpError::bad_request("an update is empty: give value, ttl_ms or lease"));
+    }
+
+    let value = value.unwrap_or_default();
+    let operation = Operation::Put { key, value, condition: Condition::Always };
+    Ok(TxnOp::Write { operation, lifetime, keep, previous })
 }
 
 /// Builds a transaction, or the error that says which rule it breaks.

@@ -221,9 +221,10 @@ fn status_of(failure: &RequestError) -> (StatusCode, bool) {
         RequestError::QuotaExceeded { .. } => (StatusCode::INSUFFICIENT_STORAGE, false),
         RequestError::TooManyIds { .. } => (StatusCode::TOO_MANY_REQUESTS, true),
         RequestError::NoGroups => (StatusCode::SERVICE_UNAVAILABLE, false),
-        RequestError::NotANumber | RequestError::Overflow | RequestError::ValueKeyConflict => {
-            (StatusCode::CONFLICT, false)
-        }
+        RequestError::NotANumber
+        | RequestError::Overflow
+        | RequestError::KeyTaken { .. }
+        | RequestError::ValueKeyConflict => (StatusCode::CONFLICT, false),
         RequestError::ValueTooLarge { .. }
         | RequestError::TxnTooLarge
         | RequestError::LeaseFull => (StatusCode::PAYLOAD_TOO_LARGE, false),

@@ -1,5 +1,6 @@
 //! Serves `/v1/txn`. [`parse`] reads the transaction, and this module renders its results.
 
+mod outline;
 pub(crate) mod parse;
 
 use std::borrow::Cow;
@@ -48,11 +49,12 @@ enum TxnResult<'r> {
         /// Whether the range has rows after these.
         more: bool,
     },
-    /// The result of `put`, `append` or `increment`.
+    /// The result of `put`, `update`, `append`, `increment` or `push`.
     Written {
         /// The row's new version.
         version: u64,
-        /// The new value after `append` or `increment`, if the principal may read it.
+        /// The new value after `append` or `increment`, or the last number of a `push`, if the
+        /// principal may read it.
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<Cow<'r, str>>,
         #[serde(skip_serializing_if = "Option::is_none")]

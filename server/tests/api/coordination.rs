@@ -186,11 +186,12 @@ async fn each_result_has_the_shape_of_its_operation() {
 async fn an_invalid_transaction_is_explained_and_goes_no_further() {
     let node = start().await;
     let put = json!({"put": {"key": "a", "value": ""}});
+    let push = |count| json!({"push": {"key": "a", "values": vec!["]"; count]}});
     let deep = (0..8).fold(json!({}), |inner, _| json!({"then": [{"txn": inner}]}));
     let large = json!({"put": {"key": "a", "value": "x".repeat((1 << 20) + 1)}});
     for (body, code, hint) in [
         (json!({"if": 1}), "bad_request", "unknown field `if`"),
-        (json!({"then": [{"txn": []}]}), "bad_request", "only compare, then and else"),
+        (json!({"then": [{"txn": []}]}), "bad_request", "only compare, then, else and values"),
         (json!({"success": []}), "bad_request", "not `success`"),
         (json!({"then": [{"get": {"key": 1}}]}), "bad_request", "then[0].get.key: invalid type"),
         (json!({"then": [put, {"delete": {}}]}), "bad_request", "then[1]: the range is missing"),
@@ -200,6 +201,11 @@ async fn an_invalid_transaction_is_explained_and_goes_no_further() {
         (json!({"compare": [{"key": "a", "writes": 1, "op": "=="}]}), "bad_request", "op is"),
         (json!({"then": [{"get": {"key": "?", "encoding": "base64"}}]}), "bad_request", "base64"),
         (json!({"compare": vec![json!({}); 4000]}), "bad_request", "at most 1000"),
+        (json!({"compare": [{"key": "a", "number": "1"}]}), "bad_request", "number: invalid type"),
+        (json!({"then": [{"update": {"key": "a"}}]}), "bad_request", "give value, ttl_ms or"),
+        (json!({"then": [push(0)]}), "bad_request", "at least one value"),
+        (json!({"then": [push(600)], "else": [push(600)]}), "bad_request", "at most 1000"),
+        (json!({"then": [push(1), put]}), "duplicate_key", "twice"),
         (deep, "bad_request", "nest at most 8"),
         (json!({"then": [put, put]}), "duplicate_key", "twice"),
         (json!({"then": [large]}), "too_large", "at most 1048576 bytes"),

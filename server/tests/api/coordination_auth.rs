@@ -19,6 +19,9 @@ async fn a_transaction_needs_the_permissions_of_both_branches_and_shows_no_other
         (json!({"then": [{"delete": {"start": "a/", "end": "a1"}}]}), "write"),
         (json!({"then": [{"delete": {"prefix": "a/", "previous": true}}]}), "read"),
         (json!({"then": [{"get": {"key": "a/1"}}]}), "read"),
+        (json!({"compare": [{"key": "a/1", "number": 0}]}), "read"),
+        (json!({"then": [{"push": {"key": "a", "values": [""]}}]}), "write"),
+        (json!({"then": [{"update": {"key": "b", "ttl_ms": 1}}]}), "write"),
     ] {
         let problem = by("app", &node, "POST /v1/txn/c", &body.to_string()).await.json();
         assert_eq!([&problem["code"], &problem["missing"]], ["forbidden", missing], "{body}");
@@ -26,11 +29,12 @@ async fn a_transaction_needs_the_permissions_of_both_branches_and_shows_no_other
     assert_eq!(by("app", &node, "POST /v1/txn/other", "{}").await.status, 403);
     assert_eq!(node.fake.calls(), 0);
 
-    let results = vec![OpResult::Written { value: Some("777".into()), previous: None }];
+    let results = vec![OpResult::Written { value: Some("777".into()), previous: None }; 2];
     script(&node, vec![OpResult::Txn(TxnResults { succeeded: true, results })]);
-    let body = json!({"then": [{"txn": {"then": [{"increment": {"key": "a/1"}}]}}]});
+    let writes = json!([{"increment": {"key": "a/1"}}, {"push": {"key": "a/2", "values": [""]}}]);
+    let body = json!({"then": [{"txn": {"then": writes}}]});
     let response = by("app", &node, "POST /v1/txn/c", &body.to_string()).await.json();
-    assert_eq!(response["results"][0]["results"], json!([{"version": 8}]));
+    assert_eq!(response["results"][0]["results"], json!([{"version": 8}, {"version": 8}]));
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use api::action::{Action, LeaseOp, Maintenance};
 use api::limits::{KEY_BYTES_MAX, REPLAY_RESULT_BYTES_MAX, TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime};
-use api::txn::TxnOp;
+use api::txn::{Push, TxnOp};
 use api::{Command, Operation, RowKind};
 use disk::Fault;
 use disk::fault::OrFault;
@@ -94,11 +94,14 @@ pub fn of_entry(costs: &[u64], rest_max: u64) -> u64 {
 pub fn of_keys(action: &Action) -> u64 {
     match action {
         Action::Write { operation, lifetime, ordered } if operation.grows_state() => {
-            of_key(operation, *lifetime, *ordered)
+            of_key(operation.key().len(), operation.size(), *lifetime, *ordered)
         }
         Action::Txn(txn) => {
             let cost = |op: &TxnOp| match op {
-                TxnOp::Write { operation, lifetime, .. } => of_key(operation, *lifetime, true),
+                TxnOp::Write { operation, lifetime, .. } => {
+                    of_key(operation.key().len(), operation.size(), *lifetime, true)
+                }
+                TxnOp::Push(push) => of_pushed_keys(push),
                 _ => 0,
             };
             txn.all_ops().map(cost).sum()
@@ -107,14 +110,24 @@ pub fn of_keys(action: &Action) -> u64 {
     }
 }
 
-fn of_key(operation: &Operation, lifetime: Lifetime, has_history: bool) -> u64 {
-    let copy_bytes = KEY_COST * operation.key().len() as u64;
+/// The command does not contain the entries' keys, so this includes their copies in the rows.
+fn of_pushed_keys(push: &Push) -> u64 {
+    let key_bytes = push.entry_key_bytes();
+    let entries = push.values.iter().map(|value| {
+        let in_row = KEY_COST * key_bytes as u64;
+        in_row + of_key(key_bytes, key_bytes + value.len(), push.lifetime, true)
+    });
+    of_key(push.key.len(), push.key.len(), Lifetime::Forever, true) + entries.sum::<u64>()
+}
+
+fn of_key(key_bytes: usize, row_bytes: usize, lifetime: Lifetime, has_history: bool) -> u64 {
+    let copy_bytes = KEY_COST * key_bytes as u64;
     let history_bytes = if has_history { 2 * copy_bytes } else { 0 };
     let lifetime_bytes = match lifetime {
         Lifetime::Forever => 0,
         Lifetime::Ttl(_) => copy_bytes,
         Lifetime::Lease(_) => {
-            let size = LeaseSize { rows: 1, bytes: operation.size() as u64 };
+            let size = LeaseSize { rows: 1, bytes: row_bytes as u64 };
             copy_bytes + Tally::of_lease(size).added_bytes
         }
     };
@@ -161,13 +174,20 @@ impl View {
 
         let mut tally = Tally::default();
         for key in costly_writes(&command.action) {
-            let key_bytes = key.len() as u64;
             match reader.get(RowKind::User, key)? {
                 Some(old) => tally.add(key, &old, has_history),
-                None => tally.added_bytes += KEY_COST * key_bytes + history_bytes(1, key_bytes, 0),
+                None => tally.added_bytes += new_row_bytes(key.len()),
             }
             // The row and its undo row each have a leaf, and the branches above it.
             tally.scattered_rows += 2 * (1 + branch_pages(key) as u64);
+        }
+        if let Action::Txn(txn) = &command.action {
+            for push in txn.all_pushes() {
+                tally.added_bytes +=
+                    push.values.len() as u64 * new_row_bytes(push.entry_key_bytes());
+                // The entries are adjacent, so they copy as many pages as one row.
+                tally.scattered_rows += 2 * (1 + branch_pages(&push.entry_key(0)) as u64);
+            }
         }
         Ok(WriteCost { added_bytes: tally.added_bytes, copied_bytes: self.copied_bytes(&tally)? })
     }
@@ -218,19 +238,23 @@ fn deletion(action: &Action) -> Option<Deletion> {
 /// as it adds to the history, whereas an append keeps the old value in both places.
 fn costly_writes(action: &Action) -> BTreeSet<&[u8]> {
     let mut keys = BTreeSet::new();
-    let mut keeps_value = false;
+    let mut only_adds = false;
     match action {
         Action::Write { operation: Operation::Append { key, .. }, .. } => return [&key[..]].into(),
         Action::Txn(txn) => {
             for op in txn.all_ops() {
                 let TxnOp::Write { operation, keep, .. } = op else { continue };
                 keys.insert(&operation.key()[..]);
-                keeps_value |= keep.value || matches!(operation, Operation::Append { .. });
+                only_adds |= keep.value || matches!(operation, Operation::Append { .. });
+            }
+            for push in txn.all_pushes() {
+                keys.insert(&push.key[..]);
+                only_adds = true;
             }
         }
         _ => {}
     }
-    if keeps_value || keys.len() > 1 { keys } else { BTreeSet::new() }
+    if only_adds || keys.len() > 1 { keys } else { BTreeSet::new() }
 }
 
 impl Tally {
@@ -290,6 +314,11 @@ impl Tally {
         self.scattered_rows += u64::from(attributes.expiry_ms.is_some());
         self.scattered_blobs += u64::from(memtable::is_long(row));
     }
+}
+
+/// The space that a new row's key takes, with its change in the history.
+fn new_row_bytes(key_bytes: usize) -> u64 {
+    KEY_COST * key_bytes as u64 + history_bytes(1, key_bytes as u64, 0)
 }
 
 /// The history has each key twice: in the change log, and in the undo row.

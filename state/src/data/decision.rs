@@ -75,9 +75,13 @@ pub(crate) fn decide(operation: &Operation, present: Option<&Row<'_>>) -> Decisi
     }
 }
 
+/// Parses a row's value as a decimal integer. A missing row counts as 0.
+pub(crate) fn number_in(row: Option<&Row<'_>>) -> Option<i64> {
+    row.map_or(Some(0), |row| str::from_utf8(row.value).ok()?.parse().ok())
+}
+
 fn increment(present: Option<&Row<'_>>, by: i64) -> Decision {
-    let number = |row: &Row<'_>| str::from_utf8(row.value).ok()?.parse::<i64>().ok();
-    let Some(number) = present.map_or(Some(0), number) else { return keep(Verdict::Conflict) };
+    let Some(number) = number_in(present) else { return keep(Verdict::Conflict) };
     let Some(sum) = number.checked_add(by) else { return keep(Verdict::TooLarge) };
     Decision { reply: Reply::Written, ..write(sum.to_string().into()) }
 }

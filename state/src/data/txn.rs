@@ -8,7 +8,10 @@
 //!
 //! * TXN-1: a transaction makes all of its changes under one revision, or none.
 
+mod push;
 pub(crate) mod results;
+
+use std::collections::BTreeMap;
 
 use api::limits::{TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage};
@@ -18,6 +21,7 @@ use api::{Operation, Outcome, RowKind, Verdict};
 use bytes::Bytes;
 use disk::Fault;
 
+use super::decision::number_in;
 use super::lease::Bindings;
 use super::mutation::{Edit, Mutation};
 use super::{SLICE_ROWS, write};
@@ -57,6 +61,8 @@ pub(crate) struct Planner<'t> {
     /// The changes, each with the number of its operation.
     edits: Vec<(Change, u16)>,
     next_operation: u16,
+    /// The keys that pushes create, with their numbers.
+    pushed: BTreeMap<Bytes, u64>,
     bindings: Bindings,
     /// The last key that was looked up, with its row. Most transactions write what they compare.
     last_lookup: Option<(Bytes, Option<Row<'t>>)>,
@@ -67,11 +73,13 @@ pub(crate) struct Planner<'t> {
 
 impl Mutation<'_, '_> {
     pub(super) fn transact(&mut self, txn: &Txn) -> Result<Outcome, Fault> {
-        if !self.expire_keys(txn.single_keys().map(|key| &key[..]))? {
+        if !self.expire_keys(txn.single_keys().map(|key| &key[..]))?
+            || !self.expire_pushed_keys(txn)?
+        {
             return Ok(Outcome::bare(Verdict::TooLarge, 0));
         }
         let mut planner = Planner::new(self.reader(), self.now_ms);
-        let planned = planner.plan(txn);
+        let planned = planner.plan(txn).and_then(|()| planner.check_pushed_keys());
         let Planner { branches, edits, rows, bytes, .. } = planner;
         self.add_work(super::work::work(rows, bytes));
         match planned {
@@ -103,6 +111,7 @@ impl<'t> Planner<'t> {
             branches: Vec::new(),
             edits: Vec::new(),
             next_operation: 0,
+            pushed: BTreeMap::new(),
             bindings: Bindings::default(),
             last_lookup: None,
             rows: 0,
@@ -126,6 +135,7 @@ impl<'t> Planner<'t> {
                 TxnOp::Write { operation, lifetime, keep, .. } => {
                     self.write(operation, *lifetime, *keep)?
                 }
+                TxnOp::Push(push) => self.push(push)?,
                 TxnOp::Delete { range, .. } => self.delete(range)?,
             }
             self.next_operation += 1;
@@ -235,6 +245,7 @@ fn holds_for(Compare { relation, operand, .. }: &Compare, row: Option<&Row<'_>>)
         row.and_then(|it| it.attributes.lineage).unwrap_or_default();
     match operand {
         Operand::Value(value) => row.is_some_and(|row| relation.holds(row.value, value)),
+        Operand::Number(number) => number_in(row).is_some_and(|own| relation.holds(&own, number)),
         Operand::Version(version) => relation.holds(&row.map_or(0, |row| row.version), version),
         Operand::Created(revision) => relation.holds(&created, revision),
         Operand::Writes(count) => relation.holds(&writes, count),

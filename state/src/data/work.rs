@@ -80,7 +80,7 @@ impl WorkBudget {
     }
 }
 
-/// Returns the cost of the stored rows that the action may touch. Stops reading at `limit`.
+/// Returns the cost of the rows that the action may touch. Stops reading at `limit`.
 fn estimate(reader: PartitionReader<'_>, action: &Action, limit: u64) -> Result<u64, Fault> {
     let ranges = match action {
         Action::Write { operation, .. } => vec![KeyRange::key(operation.key().clone())],
@@ -101,7 +101,7 @@ fn estimate(reader: PartitionReader<'_>, action: &Action, limit: u64) -> Result<
         // These are bounded by the entry's size, or by its budget for maintenance.
         Action::Lease(_) | Action::Compact(_) | Action::Maintain(_) | Action::Load(_) => Vec::new(),
     };
-    let mut cost = 0;
+    let mut cost = pushed_work(action);
     // A write may name a key that is too long to store, or to look up.
     for range in ranges.iter().filter(|range| range.start.len() <= KEY_BYTES_MAX + 1) {
         let mut rows = reader.user_rows(range)?;
@@ -112,4 +112,10 @@ fn estimate(reader: PartitionReader<'_>, action: &Action, limit: u64) -> Result<
         }
     }
     Ok(cost)
+}
+
+/// The cost of the rows that the action pushes, whose keys are not part of the entry's size.
+fn pushed_work(action: &Action) -> u64 {
+    let Action::Txn(txn) = action else { return 0 };
+    txn.all_pushes().map(|push| work(push.values.len() as u64, push.bytes() as u64)).sum()
 }

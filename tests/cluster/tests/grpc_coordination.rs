@@ -28,6 +28,7 @@ async fn the_grpc_services_work_end_to_end() {
     let all = async {
         create(&channel).await;
         let revision = transactions(&channel).await;
+        guarded_push(&channel).await;
         future_cursor(&channel).await;
         ttls(&channel).await;
         leases(&channel).await;
@@ -152,6 +153,28 @@ async fn transactions(channel: &Channel) -> u64 {
     let expected = kv::CountResponse { count: 1, revision: Some(won.revision) };
     assert_eq!(count.unwrap().into_inner(), expected);
     won.revision
+}
+
+/// Pushes while a counter is below 10, and then gives the last entry a TTL.
+async fn guarded_push(channel: &Channel) {
+    const LAST: &str = "q/00000000000000000018";
+    let mut client = KvClient::new(channel.clone());
+    let operand = Some(compare::Operand::Number(10));
+    let push = txn_op::Push { key: "q".into(), values: vec!["v".into(); 9], ..Default::default() };
+    let update = txn_op::Update { key: LAST.into(), ttl_ms: Some(LONG_MS), ..Default::default() };
+    let txn = kv::Transaction {
+        compare: vec![kv::Compare { keys: Some(key("q")), op: compare::Op::Less.into(), operand }],
+        then: vec![kv::TxnOp { op: Some(Op::Push(push)) }],
+        otherwise: vec![kv::TxnOp { op: Some(Op::Update(update)) }],
+    };
+
+    for pushes in [true, true, false] {
+        let request = kv::TxnRequest { collection: c(), txn: Some(txn.clone()) };
+        assert_eq!(client.txn(request).await.unwrap().into_inner().succeeded, pushes);
+    }
+
+    let row = client.get(get(LAST, None)).await.unwrap().into_inner().row.unwrap();
+    assert!(row.value == "v" && row.ttl_ms.is_some(), "{row:?}");
 }
 
 async fn ttls(channel: &Channel) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Operand, RangeRead, Txn, TxnOp};
+use super::{Operand, Push, RangeRead, Txn, TxnOp};
 use crate::command::{Condition, Operation};
 use crate::limits::{
     KEY_BYTES_MAX, RANGE_ROWS_MAX, TTL_MS_MAX, TXN_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPS_HARD_MAX,
@@ -16,7 +16,10 @@ use crate::row::{KeyRange, Lifetime};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTxn {
     /// It has too many operations or compares.
-    #[error("a transaction has at most {TXN_OPS_MAX} operations and {TXN_OPS_MAX} compares")]
+    #[error(
+        "a transaction has at most {TXN_OPS_MAX} operations and {TXN_OPS_MAX} compares; \
+         each pushed value is an operation"
+    )]
     TooManyOps,
     /// It is nested too deeply.
     #[error("transactions nest at most {TXN_DEPTH_MAX} deep")]
@@ -42,6 +45,12 @@ pub enum InvalidTxn {
     /// A write has a condition of its own, or addresses its row by value.
     #[error("a write in a transaction is a put, an append or an increment, without a condition")]
     Operation,
+    /// A push has no values.
+    #[error("a push has at least one value")]
+    EmptyPush,
+    /// The key of a push is empty, or leaves no room for the numbers.
+    #[error("the key of a push has 1 to {} bytes", Push::KEY_BYTES_MAX)]
+    PushKey,
 }
 
 /// What a list of operations may change.
@@ -54,7 +63,7 @@ struct Changes<'t> {
 impl Txn {
     /// The number of its operations or of its compares, whichever is larger.
     pub(crate) fn width(&self) -> usize {
-        self.all_ops().count().max(self.all_compares().count())
+        self.op_count().max(self.all_compares().count())
     }
 
     /// Checks the rules that are part of the log format.
@@ -91,7 +100,8 @@ impl Txn {
             TxnOp::Write { operation, .. } => operation.value(),
             _ => None,
         });
-        if compared.chain(written).any(|value| value.len() > value_bytes_max) {
+        let pushed = self.all_pushes().flat_map(|push| &push.values);
+        if compared.chain(written).chain(pushed).any(|value| value.len() > value_bytes_max) {
             return Err(InvalidTxn::Value(value_bytes_max));
         }
         Ok(self.with_append_limit(u32::try_from(value_bytes_max).unwrap_or(u32::MAX)))
@@ -116,6 +126,7 @@ fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn
             TxnOp::Write { operation, .. } => {
                 Changes { writes: BTreeSet::from([operation.key()]), deletes: Vec::new() }
             }
+            TxnOp::Push(push) => Changes { writes: [&push.key].into(), deletes: Vec::new() },
             TxnOp::Delete { range, .. } => Changes { deletes: vec![range], ..Changes::default() },
             TxnOp::Txn(nested) => nested.changes(depth + 1)?,
         };
@@ -165,7 +176,10 @@ fn check_op(op: &TxnOp) -> Result<(), InvalidTxn> {
         TxnOp::Read(RangeRead { range, .. })
         | TxnOp::Select(RangeRead { range, .. })
         | TxnOp::Delete { range, .. } => check_range(range),
-        TxnOp::Write { lifetime: Lifetime::Ttl(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => {
+        TxnOp::Write { lifetime: Lifetime::Ttl(ms), .. }
+        | TxnOp::Push(Push { lifetime: Lifetime::Ttl(ms), .. })
+            if !(1..=TTL_MS_MAX).contains(ms) =>
+        {
             Err(InvalidTxn::Ttl)
         }
         TxnOp::Write { operation, .. } => match operation {
@@ -175,7 +189,11 @@ fn check_op(op: &TxnOp) -> Result<(), InvalidTxn> {
             | Operation::Increment { .. } => Ok(()),
             _ => Err(InvalidTxn::Operation),
         },
-        TxnOp::Txn(_) => Ok(()),
+        TxnOp::Push(push) if push.values.is_empty() => Err(InvalidTxn::EmptyPush),
+        TxnOp::Push(push) if !(1..=Push::KEY_BYTES_MAX).contains(&push.key.len()) => {
+            Err(InvalidTxn::PushKey)
+        }
+        TxnOp::Push(_) | TxnOp::Txn(_) => Ok(()),
     }
 }
 
@@ -239,6 +257,27 @@ mod tests {
         let nested = |count| txn(vec![TxnOp::Txn(Txn::default()); count], vec![]).check();
         assert_eq!(nested(TXN_OPS_MAX), Ok(()));
         assert_eq!(nested(TXN_OPS_MAX + 1), Err(InvalidTxn::TooManyOps));
+    }
+
+    #[test]
+    fn each_entry_of_a_push_counts_towards_the_limits() {
+        let push = |key_bytes, count, value_bytes| {
+            let key = vec![b'a'; key_bytes].into();
+            let values = vec![Bytes::from(vec![0; value_bytes]); count];
+            TxnOp::Push(Push { key, values, lifetime: Lifetime::Forever })
+        };
+        for (ops, expected) in [
+            (vec![push(1_515, 1_000, 0)], Ok(())),
+            (vec![push(1_516, 1, 0)], Err(InvalidTxn::PushKey)),
+            (vec![push(1, 0, 0)], Err(InvalidTxn::EmptyPush)),
+            (vec![push(1, 1_000, 0), put("b")], Err(InvalidTxn::TooManyOps)),
+            (vec![push(1, 1_000, 12_000)], Ok(())),
+            (vec![push(1_000, 1_000, 12_000)], Err(InvalidTxn::TooLarge)),
+            (vec![push(1, 1, 12_001)], Err(InvalidTxn::Value(12_000))),
+            (vec![push(1, 1, 0), put("a")], Err(InvalidTxn::DuplicateKey("a".into()))),
+        ] {
+            assert_eq!(txn(ops, vec![]).validated(12_000, TXN_OPS_MAX).map(drop), expected);
+        }
     }
 
     #[test]

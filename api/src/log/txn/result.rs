@@ -80,7 +80,7 @@ pub enum OpResult {
     },
     /// The result of a write. The row's version is the transaction's revision.
     Written {
-        /// The new value, after an append or an increment.
+        /// The new value, after an append or an increment. After a push, it is the counter's.
         value: Option<Bytes>,
         /// The row as it was before, if there was one and the operation asked for it.
         previous: Option<Row>,

@@ -26,9 +26,12 @@ use crate::table::Table;
   echo '{"compare": [{"key": "a", "version": 7}],
          "then": [{"put": {"key": "a", "value": "2"}}, {"delete": {"prefix": "tmp/"}}],
          "else": [{"get": {"key": "a"}}]}' | rdbctl txn jobs -o json
+  echo '{"compare": [{"key": "stock", "number": 1, "op": ">="}],
+         "then": [{"increment": {"key": "stock", "by": -1}},
+                  {"push": {"key": "orders", "values": ["pen"]}}]}' | rdbctl txn shop
 
 If all comparisons hold, the operations in `then` run atomically; otherwise those in `else` do.
-The operations are get, range, put, append, increment, delete and txn."#)]
+The operations are get, range, put, update, append, increment, push, delete and txn."#)]
 pub(super) struct TxnArgs {
     /// Collection name; created as ordered if it does not exist.
     collection: String,

@@ -1,23 +1,19 @@
 //! Parses the JSON of a transaction. An error says where in the body it is, as in `then[2]`.
 
-use api::limits::TXN_OPS_MAX;
 use api::row::{KeyRange, LeaseId};
-use api::txn::{Compare, InvalidTxn, Keep, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, Operand, Push, RangeRead, Relation, Txn, TxnOp};
 use api::{Condition, Operation};
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::{Shape, Shapes};
+use super::{Shape, Shapes, outline};
 use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::rest::fields::{Encoding, Nullable, key_range};
 
-const EXAMPLE: &str =
+pub(super) const EXAMPLE: &str =
     r#"{"compare": [{"key": "a", "version": 7}], "then": [{"put": {"key": "a", "value": "2"}}]}"#;
-
-/// The most JSON objects in a valid transaction: itself, one per compare, and two per operation.
-const OBJECTS_MAX: usize = 1 + 3 * TXN_OPS_MAX;
 
 /// A transaction: if all compares hold, `then` runs, and otherwise `else`.
 #[derive(Deserialize)]
@@ -36,8 +32,8 @@ pub(crate) struct TxnBody {
 }
 
 /// A condition on every row in a range, which is `key`, or `prefix`, or `start` and `end`. It has
-/// exactly one of `value`, `version`, `created`, `writes` and `lease`. Without a row, the numbers
-/// compare as 0, and a comparison of values fails.
+/// exactly one of `value`, `number`, `version`, `created`, `writes` and `lease`. Without a row, the
+/// numbers compare as 0, and a comparison of values fails.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -55,6 +51,8 @@ struct TxnCompare {
     op: Option<String>,
     /// Compares the value, as bytes.
     value: Option<String>,
+    /// Compares the value, as a decimal integer. No `op` holds for any other value.
+    number: Option<i64>,
     /// Compares the revision of the last write.
     version: Option<u64>,
     /// Compares the revision that created the row.
@@ -80,10 +78,14 @@ enum TxnOperation {
     Range(TxnRange),
     /// Writes a row.
     Put(TxnWrite),
+    /// Changes the value of an existing row, or its TTL or lease.
+    Update(TxnUpdate),
     /// Appends to a row's value.
     Append(TxnWrite),
     /// Adds to a row's integer value.
     Increment(TxnIncrement),
+    /// Creates rows under the next numbers of a counter.
+    Push(TxnPush),
     /// Deletes rows.
     Delete(TxnDelete),
     /// Runs a nested transaction.
@@ -148,6 +150,44 @@ struct TxnWrite {
     encoding: Encoding,
 }
 
+/// A put of an existing row that keeps what it omits: the value, or the TTL or lease.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+struct TxnUpdate {
+    /// The row's key.
+    key: String,
+    /// The new value.
+    value: Option<String>,
+    /// The new TTL.
+    ttl_ms: Option<u64>,
+    /// The lease to bind the row to, instead of a TTL.
+    lease: Option<String>,
+    /// Returns the row as it was before.
+    #[serde(default)]
+    previous: bool,
+    #[serde(default)]
+    encoding: Encoding,
+}
+
+/// Increments a counter by the number of values, and creates an entry for each.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+struct TxnPush {
+    /// The counter's key. An entry's key adds a slash, and its number in 20 digits.
+    key: String,
+    /// The values of the entries.
+    #[cfg_attr(test, schemars(length(min = 1)))]
+    values: Vec<String>,
+    /// The TTL of the entries.
+    ttl_ms: Option<u64>,
+    /// The lease to bind the entries to, instead of a TTL.
+    lease: Option<String>,
+    #[serde(default)]
+    encoding: Encoding,
+}
+
 /// An increment.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -190,43 +230,8 @@ struct TxnDelete {
 
 /// Parses a body into its transaction, and the shapes of its results.
 pub(super) fn parse(body: &[u8]) -> Result<(Txn, Shapes), HttpError> {
-    check_outline(body)?;
+    outline::check(body)?;
     json::row::<TxnBody>(body, EXAMPLE)?.convert()
-}
-
-/// Bounds the number of objects before they are parsed, because an empty one takes a hundred times
-/// its length in memory. Serde also reads an object from an array, so only lists may be arrays.
-fn check_outline(body: &[u8]) -> Result<(), HttpError> {
-    let (mut bytes, mut objects) = (body.iter().enumerate(), 0);
-    let mut field: &[u8] = b"";
-    while let Some((at, byte)) = bytes.next() {
-        match byte {
-            b'"' => {
-                while let Some((end, byte)) = bytes.next() {
-                    if *byte == b'\\' {
-                        bytes.next();
-                    } else if *byte == b'"' {
-                        field = body.get(at + 1..end).unwrap_or_default();
-                        break;
-                    }
-                }
-            }
-            b'{' if objects == OBJECTS_MAX => {
-                return Err(HttpError::bad_request(InvalidTxn::TooManyOps.to_string()));
-            }
-            b'{' => (objects, field) = (objects + 1, b""),
-            b'[' if !matches!(field, b"compare" | b"then" | b"else") => {
-                let mut why = "only compare, then and else are arrays".to_owned();
-                if !field.is_empty() {
-                    why += &format!(", not `{:.64}`", String::from_utf8_lossy(field));
-                }
-                return Err(json::wrong(&why, EXAMPLE));
-            }
-            b'[' | b',' => field = b"",
-            _ => {}
-        }
-    }
-    Ok(())
 }
 
 impl TxnBody {
@@ -272,6 +277,7 @@ impl TxnCompare {
         let value = self.value.map(|value| self.encoding.decode(value, "value")).transpose()?;
         let operands = [
             value.map(Operand::Value),
+            self.number.map(Operand::Number),
             self.version.map(Operand::Version),
             self.created.map(Operand::Created),
             self.writes.map(Operand::Writes),
@@ -279,7 +285,7 @@ impl TxnCompare {
         ];
         let mut given = operands.into_iter().flatten();
         let (Some(operand), None) = (given.next(), given.next()) else {
-            let text = "give exactly one of value, version, created, writes and lease";
+            let text = "give exactly one of value, number, version, created, writes and lease";
             return Err(HttpError::bad_request(text));
         };
         Ok(Compare { range, relation, operand })
@@ -304,6 +310,8 @@ impl TxnOperation {
                 let put = |key, value| Operation::Put { key, value, condition: Condition::Always };
                 (write.convert(put)?, Shape::Other)
             }
+            Self::Update(update) => (update.convert()?, Shape::Other),
+            Self::Push(push) => (push.convert()?, Shape::Other),
             Self::Append(write) => (write.convert(Operation::append)?, Shape::Other),
             Self::Increment(it) => {
                 let (key, by) = (row_key(it.key, it.encoding)?, it.by.unwrap_or(1));
@@ -333,6 +341,26 @@ impl TxnWrite {
             lifetime: bounds::lifetime(self.ttl_ms, lease(self.lease)?)?,
             previous: self.previous,
         })
+    }
+}
+
+impl TxnUpdate {
+    fn convert(self) -> Result<TxnOp, HttpError> {
+        let key = row_key(self.key, self.encoding)?;
+        let value = self.value.map(|value| self.encoding.decode(value, "value")).transpose()?;
+        let lifetime = bounds::lifetime(self.ttl_ms, lease(self.lease)?)?;
+        bounds::update(key, value, lifetime, self.previous)
+    }
+}
+
+impl TxnPush {
+    fn convert(self) -> Result<TxnOp, HttpError> {
+        let values = self.values.into_iter().map(|value| self.encoding.decode(value, "a value"));
+        Ok(TxnOp::Push(Push {
+            key: self.encoding.decode(self.key, "key")?,
+            values: values.collect::<Result<_, _>>()?,
+            lifetime: bounds::lifetime(self.ttl_ms, lease(self.lease)?)?,
+        }))
     }
 }
 
@@ -367,6 +395,7 @@ mod tests {
     fn fuzz_rest_transactions() {
         let seeds = [
             EXAMPLE,
+            r#"{"then":[{"push":{"key":"q","values":["]"]}},{"update":{"key":"a","ttl_ms":1}}]}"#,
             r#"{"compare":[{"prefix":"YQ==","op":"!=","lease":null,"encoding":"base64"}]}"#,
             r#"{"else":[{"txn":{"then":[{"get":{"key":"\"["}},{"range":{"limit":2}}]}}]}"#,
             r#"{"then":[{"increment":{"key":"n","by":-1,"lease":"1f"}},{"delete":{"prefix":""}}]}"#,
@@ -374,7 +403,7 @@ mod tests {
         let long = "x".repeat(2000);
         let words = ["{", "}", "[", "]", ":", ",", "\"", "\\", "{},", "0,", "null", "-1", &long];
         let target = Target::new("rest transactions", seeds).words(words);
-        target.memory(|bytes| 16 * bytes + 1024 * OBJECTS_MAX).run(|input| {
+        target.memory(|bytes| 16 * bytes + 1024 * outline::OBJECTS_MAX).run(|input| {
             match input.decode(parse) {
                 Ok((txn, shapes)) => {
                     assert_eq!(txn.then.len(), shapes.then.len());

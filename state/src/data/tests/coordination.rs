@@ -9,6 +9,7 @@ mod limits;
 mod listing;
 mod load;
 mod model;
+mod push;
 mod random;
 mod shard_time;
 mod verify;

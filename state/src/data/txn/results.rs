@@ -115,6 +115,10 @@ impl ResultReader<'_> {
                 let previous = if *previous { row_at(key, point)? } else { None };
                 OpResult::Written { value: written.map(|row| row.value), previous }
             }
+            TxnOp::Push(push) => {
+                let counter = row_at(&push.key, end_of(revision))?;
+                OpResult::Written { value: counter.map(|row| row.value), previous: None }
+            }
             TxnOp::Delete { previous: with_previous, .. } => {
                 let (mut count, mut previous) = (0, Vec::new());
                 let [first, past] = [number, number + 1].map(|it| change_key(revision, it, b""));

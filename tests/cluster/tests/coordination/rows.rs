@@ -93,6 +93,35 @@ async fn a_transaction_runs_once_and_past_revisions_are_readable_until_compacted
     assert_eq!(shown["revision"], now);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guarded_push_runs_once_and_an_update_keeps_what_it_omits() {
+    const SECOND: &str = "orders/00000000000000000002";
+    let (cluster, client) = one_node().await;
+    let run = async |op| client.txn("shop", &Txn::new().then(op)).await;
+    let order = Txn::new()
+        .when(Compare::number(Keys::key("orders"), Relation::Less, 2))
+        .then(Op::push("orders", [b"a", b"\xff"]));
+
+    let once = client.with_idempotency_key("order");
+    let first = once.txn("shop", &order).await.unwrap();
+    let Some([OpResult::Written { value, .. }]) = first.results.as_deref() else { panic!() };
+    assert_eq!(value.as_ref().unwrap(), "2");
+    assert_eq!(once.txn("shop", &order).await.unwrap().results, first.results);
+    assert!(!client.txn("shop", &order).await.unwrap().succeeded);
+
+    for (op, value) in [(Op::update_ttl(SECOND, LONG), b"\xff"), (Op::update(SECOND, "b"), b"b")] {
+        run(op).await.unwrap();
+        let row = client.entry("shop", SECOND).await.unwrap().unwrap();
+        assert!(row.value == value[..] && row.ttl.is_some(), "{row:?}");
+    }
+
+    run(Op::put("orders", "1")).await.unwrap();
+    let rdbctl =
+        |op: &str| cluster.shell(&format!(r#"echo '{{"then": [{op}]}}' | rdbctl txn shop"#));
+    rdbctl(r#"{"push": {"key": "orders", "values": ["c"]}}"#).fails(6, "entry 2 of a push exists");
+    rdbctl(r#"{"update": {"key": "none", "value": "c"}}"#).fails(3, "does not exist");
+}
+
 /// Lists ten rows in pages of three, and changes all of them between the pages.
 async fn pages_share_a_revision(client: &Client) {
     let write = async |value: &str| {

@@ -17,6 +17,13 @@ const QUOTA_BYTES: u64 = 1 << 30;
 /// A value of this size is stored as a blob.
 const BLOB: &[u8] = &[7; 8192];
 
+/// Transactions that need cluster version 6. The first is read-only, and so bypasses the log.
+const NEW_TXNS: [&str; 2] = [
+    r#"{"compare": [{"key": "n", "number": 0}]}"#,
+    r#"{"then": [{"push": {"key": "n", "values": ["v"]}}]}"#,
+];
+const UPDATE: &str = r#"{"then": [{"update": {"key": "k", "ttl_ms": 3600000}}]}"#;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_keeps_all_writes_and_features() {
     let while_mixed = async |cluster: &mut Cluster| {
@@ -27,6 +34,13 @@ async fn rolling_upgrade_keeps_all_writes_and_features() {
         for (method, path, body) in coordination_requests() {
             ok(cluster, method, &path, body).await;
         }
+        let upgraded = &cluster.node(0).client;
+        for txn in NEW_TXNS {
+            let response = upgraded.request("POST", "/v1/txn/jobs", txn).await.unwrap();
+            assert_eq!(response.header("rdb-error"), "upgrade_pending", "{response:?}");
+        }
+        ok(cluster, "POST", "/v1/txn/jobs", UPDATE).await;
+
         let client = cluster.library();
         client.set_quota("jobs", Some(QUOTA_BYTES)).await.unwrap();
         client.kv("jobs").put("blob", BLOB).await.unwrap();
@@ -45,6 +59,9 @@ async fn rolling_upgrade_keeps_all_writes_and_features() {
     assert_eq!(client.collection("jobs").await.unwrap().quota.unwrap().max_bytes, QUOTA_BYTES);
     assert_eq!(client.kv("jobs").get("blob").await.unwrap().unwrap().value, BLOB);
     assert!(client.holder("jobs", "lock").await.unwrap().is_some());
+    for txn in NEW_TXNS {
+        ok(&cluster, "POST", "/v1/txn/jobs", txn).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,9 @@ use api::action::{Action, LeaseOp, Maintenance};
 use api::encode::Encode;
 use api::outcome::Value;
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage, Row};
-use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
+use api::txn::{
+    Compare, Keep, OpResult, Operand, Push, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults,
+};
 use api::watch::{Cause, Event, EventKind};
 use api::{Operation, Outcome, ShardId, Verdict};
 use bytes::Bytes;
@@ -207,8 +209,11 @@ impl Model {
 
     fn transact(&mut self, txn: &Txn, results: &mut Option<TxnResults>) -> Outcome {
         self.expire(|key| txn.single_keys().any(|named| named == key));
+        let pushed = Vec::from_iter(txn.all_pushes().flat_map(|push| self.entries(push)));
+        self.expire(|key| pushed.iter().any(|(_, named)| named == key));
         let (before, mut branches) = (self.clone(), Vec::new());
-        match self.branch(txn, &before, &mut branches) {
+        let ran = self.branch(txn, &before, &mut branches);
+        match ran.and_then(|found| before.check_pushes(txn, &branches).map(|()| found)) {
             Ok(found) => {
                 *results = Some(found);
                 let revision = self.revision + u64::from(self.changed);
@@ -219,6 +224,45 @@ impl Model {
                 outcome
             }
         }
+    }
+
+    /// The numbers and keys that a push would create, if its counter is valid.
+    fn entries(&self, push: &Push) -> Vec<(u64, Bytes)> {
+        let counter = self.rows.get(&push.key).map_or(Some(0), number_of);
+        let Some(last) = counter.and_then(|last| u64::try_from(last).ok()) else { return vec![] };
+        let name = str::from_utf8(&push.key).unwrap();
+        let numbers = (last + 1..).take(push.values.len());
+        numbers.map(|number| (number, format!("{name}/{number:020}").into())).collect()
+    }
+
+    fn push(&mut self, push: &Push, before: &Self) -> Result<OpResult, Outcome> {
+        let value = self.store(&push.increment(), Lifetime::Forever, Keep::NOTHING)?;
+        for ((number, key), value) in before.entries(push).into_iter().zip(&push.values) {
+            if before.rows.contains_key(&key) {
+                return Err(Outcome::bare(Verdict::KeyTaken, number));
+            }
+            self.store(&super::put(key, value.clone()), push.lifetime, Keep::NOTHING)?;
+        }
+        Ok(OpResult::Written { value, previous: None })
+    }
+
+    /// Fails if a delete that ran covers a pushed key. Random writes never name such keys.
+    fn check_pushes(&self, txn: &Txn, branches: &[bool]) -> Result<(), Outcome> {
+        let mut pushed = Vec::new();
+        let mut deleted = Vec::new();
+        TxnResults::collect(txn, branches, |_, op| {
+            match op {
+                TxnOp::Push(push) => pushed.extend(self.entries(push)),
+                TxnOp::Delete { range, .. } => deleted.push(range),
+                _ => {}
+            }
+            Ok::<_, Outcome>(OpResult::Txn(TxnResults::default()))
+        })?;
+
+        pushed.sort_by(|one, other| one.1.cmp(&other.1));
+        let first_in = |range: &KeyRange| pushed.iter().find(|(_, key)| range.contains(key));
+        let taken = deleted.into_iter().filter_map(first_in).min();
+        taken.map_or(Ok(()), |(number, _)| Err(Outcome::bare(Verdict::KeyTaken, *number)))
     }
 
     fn branch(
@@ -259,6 +303,7 @@ impl Model {
                     let previous = row.map(|row| aged(row, self.now_ms));
                     OpResult::Written { value: self.store(operation, *lifetime, *keep)?, previous }
                 }
+                TxnOp::Push(push) => self.push(push, before)?,
                 TxnOp::Delete { range, previous } => {
                     let rows = self.remove(Cause::Client, |row| range.contains(&row.key));
                     let count = rows.len() as u64;
@@ -274,6 +319,10 @@ impl Model {
             let lineage = row.lineage.unwrap_or_default();
             match operand {
                 Operand::Value(value) => row.version > 0 && relation.holds(&row.value, value),
+                Operand::Number(number) if row.version == 0 => relation.holds(&0, number),
+                Operand::Number(number) => {
+                    number_of(row).is_some_and(|own| relation.holds(&own, number))
+                }
                 Operand::Version(version) => relation.holds(&row.version, version),
                 Operand::Created(created) => relation.holds(&lineage.created, created),
                 Operand::Writes(writes) => relation.holds(&lineage.writes, writes),
@@ -354,4 +403,8 @@ impl Model {
             }
         }
     }
+}
+
+fn number_of(row: &Row) -> Option<i64> {
+    str::from_utf8(&row.value).unwrap().parse().ok()
 }

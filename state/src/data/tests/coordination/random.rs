@@ -8,7 +8,9 @@ use api::limits::REPLAY_RESULT_BYTES_MAX;
 use api::outcome::Value;
 use api::query::{QueryError, Read, ReadOutput};
 use api::row::{KeyRange, LeaseId, Lifetime};
-use api::txn::{Compare, Keep, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults};
+use api::txn::{
+    Compare, Keep, Operand, Push, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults,
+};
 use api::watch::Event;
 use api::{ApplyError, CollectionId, Command, CommandResult, Operation, ShardId, Verdict};
 use bytes::Bytes;
@@ -113,11 +115,12 @@ impl Run {
 
     fn compare(&mut self) -> Compare {
         use Relation::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual, NotEqual};
-        let operand = match self.below(5) {
+        let operand = match self.below(6) {
             0 => Operand::Value(self.below(4).to_string().into()),
             1 => Operand::Version(self.revision()),
             2 => Operand::Created(self.revision() * self.below(2)),
             3 => Operand::Writes(self.below(3)),
+            4 => Operand::Number(self.random.random_range(-1..12)),
             _ => Operand::Lease(LeaseId::new(self.below(3))),
         };
         let relations = [Equal, NotEqual, Less, LessOrEqual, Greater, GreaterOrEqual];
@@ -136,7 +139,7 @@ impl Run {
     }
 
     fn op(&mut self, depth: u64) -> TxnOp {
-        match self.below(8) {
+        match self.below(9) {
             0 if depth < 2 => TxnOp::Txn(self.txn(depth + 1)),
             1 => TxnOp::Delete { range: self.range(), previous: self.flip() },
             2..5 => {
@@ -147,6 +150,11 @@ impl Run {
                 TxnOp::Write { operation, lifetime, keep, previous: self.flip() }
             }
             5 => TxnOp::Select(RangeRead { limit: self.random.random_range(0..4), ..self.read() }),
+            6 => {
+                let (_, lifetime) = self.write(true);
+                let values = (0..=self.below(2)).map(|value| value.to_string().into()).collect();
+                TxnOp::Push(Push { key: self.key(), values, lifetime })
+            }
             _ => TxnOp::Read(self.read()),
         }
     }
@@ -461,8 +469,8 @@ fn random_commands_agree_with_the_model() {
         run.cluster.groups.values_mut().for_each(|group| group.assert_reproducible());
         seen.extend(run.seen);
     }
-    use Verdict::{Compacted, FutureRevision, NoSuchKey, NoSuchLease, NotANumber};
-    let verdicts = [NoSuchLease, NoSuchKey, Compacted, FutureRevision, NotANumber];
+    use Verdict::{Compacted, FutureRevision, KeyTaken, NoSuchKey, NoSuchLease, NotANumber};
+    let verdicts = [NoSuchLease, NoSuchKey, Compacted, FutureRevision, NotANumber, KeyTaken];
     let others = ["frozen", "Put", "Delete(Client)", "Delete(Ttl)", "Delete(Lease)"];
     for wanted in verdicts.map(|it| format!("{it:?}")).into_iter().chain(others.map(String::from)) {
         assert!(seen.contains(&wanted), "no run had {wanted}");

@@ -1,0 +1,68 @@
+//! Bounds the parts of a transaction's JSON before it is parsed.
+//!
+//! An empty object or string takes many times its length in memory. Serde also reads an object from
+//! an array, so only lists may be arrays.
+
+use api::limits::TXN_OPS_MAX;
+use api::txn::InvalidTxn;
+
+use super::parse::EXAMPLE;
+use crate::http::error::HttpError;
+use crate::http::json;
+
+/// The most JSON objects in a valid transaction: itself, one per compare, and two per operation.
+pub(super) const OBJECTS_MAX: usize = 1 + 3 * TXN_OPS_MAX;
+
+/// Rejects a body with too many objects or pushed values, or with an array in the wrong place.
+pub(super) fn check(body: &[u8]) -> Result<(), HttpError> {
+    let mut objects = 0;
+    let mut values = 0;
+    let mut is_in_values = false;
+    let mut field: &[u8] = b"";
+
+    let mut rest = body;
+    while let Some(byte) = rest.split_off_first() {
+        match byte {
+            b'"' => {
+                field = split_string(&mut rest);
+                values += usize::from(is_in_values);
+            }
+            b'{' => objects += 1,
+            b'[' if field == b"values" => is_in_values = true,
+            b'[' if !matches!(field, b"compare" | b"then" | b"else") => {
+                return Err(misplaced_array(field));
+            }
+            b']' => is_in_values = false,
+            _ => {}
+        }
+        if matches!(byte, b'{' | b'[' | b',') {
+            field = b"";
+        }
+        if objects > OBJECTS_MAX || values > TXN_OPS_MAX {
+            return Err(HttpError::bad_request(InvalidTxn::TooManyOps.to_string()));
+        }
+    }
+    Ok(())
+}
+
+/// Removes the rest of a string with its closing quote, and returns it without that.
+fn split_string<'b>(rest: &mut &'b [u8]) -> &'b [u8] {
+    let start = *rest;
+    while let Some(byte) = rest.split_off_first() {
+        if *byte == b'"' {
+            return start.split_at(start.len() - rest.len() - 1).0;
+        }
+        if *byte == b'\\' {
+            rest.split_off_first();
+        }
+    }
+    start
+}
+
+fn misplaced_array(field: &[u8]) -> HttpError {
+    let mut why = "only compare, then, else and values are arrays".to_owned();
+    if !field.is_empty() {
+        why += &format!(", not `{:.64}`", String::from_utf8_lossy(field));
+    }
+    json::wrong(&why, EXAMPLE)
+}
