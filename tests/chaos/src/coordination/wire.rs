@@ -79,6 +79,7 @@ fn compare(Compare { keys, relation, operand }: &Compare) -> Value {
         Operand::Version(version) => ("version", json!(version)),
         Operand::Created(created) => ("created", json!(created)),
         Operand::Writes(writes) => ("writes", json!(writes)),
+        Operand::Number(number) => ("number", json!(number)),
     };
     Value::from_iter([range(keys), operand, ("op", json!(relation))])
 }
@@ -107,6 +108,10 @@ fn op(op: &TxnOp) -> Value {
             json!({"put": fields.into_iter().chain(lifetime).collect::<Value>()})
         }
         TxnOp::Increment(key) => json!({"increment": {"key": key}}),
+        TxnOp::Push { key, values } => json!({"push": {"key": key, "values": values}}),
+        TxnOp::Update { key, value, lease } => {
+            json!({"update": {"key": key, "value": value, "lease": lease}})
+        }
         TxnOp::Delete(keys) => {
             json!({"delete": Value::from_iter([range(keys), ("previous", json!(true))])})
         }
@@ -194,10 +199,10 @@ fn results(txn: &Txn, json: &Value) -> Result<Vec<OpResult>, String> {
     let result = |(op, json): (&TxnOp, &Value)| {
         Ok(match op {
             TxnOp::Range { .. } => OpResult::Rows(rows(json, "rows")?),
-            TxnOp::Put { .. } => {
+            TxnOp::Put { .. } | TxnOp::Update { .. } => {
                 OpResult::Rows(json.get("previous").map(row).into_iter().collect::<Result<_, _>>()?)
             }
-            TxnOp::Increment(_) => OpResult::Value(text(json, "value")?),
+            TxnOp::Increment(_) | TxnOp::Push { .. } => OpResult::Value(text(json, "value")?),
             TxnOp::Delete(_) => OpResult::Rows(rows(json, "previous")?),
             TxnOp::Txn(nested) => OpResult::Txn {
                 succeeded: is_true(json, "succeeded"),

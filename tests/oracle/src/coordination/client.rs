@@ -92,11 +92,12 @@ impl<'d, D: Driver> Client<'d, D> {
 
     /// Builds a put with a value that no other put has.
     pub fn put(&self, key: &str, lifetime: Lifetime) -> Put {
-        Put {
-            key: key.to_owned(),
-            value: format!("v{}", self.driver.recorder().new_id()),
-            lifetime,
-        }
+        Put { key: key.to_owned(), value: self.new_value(), lifetime }
+    }
+
+    /// A value that no other write has.
+    pub(super) fn new_value(&self) -> String {
+        format!("v{}", self.driver.recorder().new_id())
     }
 
     async fn attempt(&self, request: Request, attempts: usize) -> Response {

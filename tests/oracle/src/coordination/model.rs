@@ -54,7 +54,20 @@ impl States {
                     let replaced = write(state, put, revision + 1);
                     OpResult::Rows(replaced.filter(|_| *previous).into_iter().collect())
                 }
-                TxnOp::Increment(key) => OpResult::Value(increment(state, key, revision + 1)?),
+                TxnOp::Increment(key) => {
+                    OpResult::Value(increment(state, key, 1, revision + 1)?.to_string())
+                }
+                TxnOp::Push { key, values } => {
+                    OpResult::Value(push(state, key, values, revision + 1)?.to_string())
+                }
+                TxnOp::Update { key, value, lease } => {
+                    let old = state.get(key)?.clone();
+                    let value = value.clone().unwrap_or(old.value);
+                    let lifetime =
+                        lease.clone().or(old.lease).map_or(Lifetime::Forever, Lifetime::Lease);
+                    write(state, &Put { key: key.clone(), value, lifetime }, revision + 1);
+                    OpResult::Rows(Vec::new())
+                }
                 TxnOp::Delete(keys) => {
                     let deleted = rows(state, keys);
                     state.retain(|key, _| !keys.contains(key));
@@ -87,7 +100,21 @@ fn write(
     state.insert(key.clone(), row)
 }
 
-fn increment(state: &mut CollectionState, key: &str, version: u64) -> Option<String> {
+/// Creates the entries, and returns the last one's number.
+fn push(state: &mut CollectionState, key: &str, values: &[String], version: u64) -> Option<i64> {
+    let count = i64::try_from(values.len()).ok()?;
+    let last = increment(state, key, count, version)?;
+    for (number, value) in (last - count + 1..).zip(values) {
+        let key = format!("{key}/{number:020}");
+        let entry = Put { key, value: value.clone(), lifetime: Lifetime::Forever };
+        if write(state, &entry, version).is_some() {
+            return None;
+        }
+    }
+    Some(last)
+}
+
+fn increment(state: &mut CollectionState, key: &str, by: i64, version: u64) -> Option<i64> {
     let new = || StoredRow {
         key: key.to_owned(),
         value: "0".to_owned(),
@@ -95,9 +122,10 @@ fn increment(state: &mut CollectionState, key: &str, version: u64) -> Option<Str
         ..StoredRow::default()
     };
     let row = state.entry(key.to_owned()).or_insert_with(new);
-    row.value = (row.value.parse::<i64>().ok()? + 1).to_string();
+    let sum = row.value.parse::<i64>().ok()? + by;
+    row.value = sum.to_string();
     (row.version, row.writes) = (version, row.writes + 1);
-    Some(row.value.clone())
+    Some(sum)
 }
 
 /// A compare must hold for every row in its range. Without a row, numbers are 0 and values fail.
@@ -108,6 +136,11 @@ fn holds(Compare { keys, relation, operand }: &Compare, state: &CollectionState)
             Operand::Version(version) => row.version.cmp(version),
             Operand::Created(created) => row.created.cmp(created),
             Operand::Writes(writes) => row.writes.cmp(writes),
+            Operand::Number(number) if row.version == 0 => 0.cmp(number),
+            Operand::Number(number) => match row.value.parse::<i64>() {
+                Ok(own) => own.cmp(number),
+                Err(_) => return false,
+            },
         };
         match relation {
             Relation::Equal => ordering == Ordering::Equal,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub const AUDITOR: u64 = 0;
 
 /// The error codes that a correct cluster never returns to the workload.
-const UNEXPECTED: [&str; 13] = [
+const UNEXPECTED: [&str; 15] = [
     "bad_cursor",
     "compacted",
     "dropped",
@@ -18,10 +18,12 @@ const UNEXPECTED: [&str; 13] = [
     "future_revision",
     "history_disabled",
     "idempotency_key_reused",
+    "key_taken",
     "layout_mismatch",
     "lease_exists",
     "needs_ordered",
     "no_such_collection",
+    "no_such_key",
     "not_a_number",
     "overflow",
 ];
@@ -51,7 +53,7 @@ pub struct Exchange {
 pub enum Api {
     #[default]
     Native,
-    /// It has no hashed collections, no TTLs on rows and no increments. Leases last whole seconds.
+    /// It has no hashed collections, no TTLs on rows and no counters. Leases last whole seconds.
     Etcd,
 }
 
@@ -198,6 +200,7 @@ pub enum Operand {
     Version(u64),
     Created(u64),
     Writes(u64),
+    Number(i64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,6 +216,16 @@ pub enum TxnOp {
     },
     /// Adds 1 to the row with this key.
     Increment(String),
+    Push {
+        key: String,
+        values: Vec<String>,
+    },
+    /// Changes the value or the lease of a row without a TTL, and keeps the other.
+    Update {
+        key: String,
+        value: Option<String>,
+        lease: Option<String>,
+    },
     /// Deletes rows, and returns them.
     Delete(Keys),
     Txn(Txn),
@@ -223,7 +236,7 @@ pub enum TxnOp {
 pub enum OpResult {
     /// The rows that were read or deleted, or the previous row of a put.
     Rows(Vec<StoredRow>),
-    /// The value after an increment.
+    /// The value after an increment, or the last number of a push.
     Value(String),
     Txn {
         succeeded: bool,

@@ -9,7 +9,7 @@ use api::service::{
     Bounds, Call, Consistency, Data, Get, Grant, LockLease, LockName, LockRequest, OutsideId,
     Range, RequestError, Scan, Transacted, Transaction, WatchRequest,
 };
-use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp};
+use api::txn::{Compare, Keep, OpResult, Operand, Push, RangeRead, Relation, Txn, TxnOp};
 use api::watch::{Cause, Event, EventKind};
 use api::{Applied, Condition, Operation, RequestId};
 use bytes::Bytes;
@@ -213,6 +213,7 @@ fn compare(protocol::Compare { keys, relation, operand }: protocol::Compare) -> 
         protocol::Operand::Version(version) => Operand::Version(version),
         protocol::Operand::Created(created) => Operand::Created(created),
         protocol::Operand::Writes(writes) => Operand::Writes(writes),
+        protocol::Operand::Number(number) => Operand::Number(number),
     };
     Compare { range: key_range(keys), relation, operand }
 }
@@ -235,6 +236,17 @@ fn txn_op(op: protocol::TxnOp) -> TxnOp {
                 keep: Keep::NOTHING,
                 previous: false,
             }
+        }
+        protocol::TxnOp::Push { key, values } => {
+            let values = values.into_iter().map(Into::into).collect();
+            TxnOp::Push(Push { key: key.into(), values, lifetime: Lifetime::Forever })
+        }
+        protocol::TxnOp::Update { key, value, lease } => {
+            let keep = Keep { value: value.is_none(), lifetime: lease.is_none() };
+            let lifetime = lease.map_or(protocol::Lifetime::Forever, protocol::Lifetime::Lease);
+            let value = value.unwrap_or_default();
+            let (operation, lifetime) = operation(Put { key, value, lifetime });
+            TxnOp::Write { operation, lifetime, keep, previous: false }
         }
         protocol::TxnOp::Delete(keys) => TxnOp::Delete { range: key_range(keys), previous: true },
         protocol::TxnOp::Txn(nested) => TxnOp::Txn(txn(nested)),

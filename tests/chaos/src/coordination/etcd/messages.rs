@@ -48,7 +48,7 @@ pub(super) fn delete(keys: &Keys) -> wire::DeleteRangeRequest {
 
 pub(super) fn txn(txn: &Txn) -> Result<wire::TxnRequest, Response> {
     let branch = |ops: &[TxnOp]| ops.iter().map(op).collect::<Result<_, _>>();
-    let compare = txn.compare.iter().map(compare).collect();
+    let compare = txn.compare.iter().map(compare).collect::<Result<_, _>>()?;
     Ok(wire::TxnRequest { compare, success: branch(&txn.then)?, failure: branch(&txn.otherwise)? })
 }
 
@@ -59,12 +59,14 @@ fn op(op: &TxnOp) -> Result<wire::RequestOp, Response> {
         TxnOp::Put { put: it, previous } => RequestPut(put(it, *previous)?),
         TxnOp::Delete(keys) => RequestDeleteRange(delete(keys)),
         TxnOp::Txn(nested) => RequestTxn(txn(nested)?),
-        TxnOp::Increment(_) => return Err(inexpressible(op)),
+        TxnOp::Increment(_) | TxnOp::Push { .. } | TxnOp::Update { .. } => {
+            return Err(inexpressible(op));
+        }
     };
     Ok(wire::RequestOp { request: Some(request) })
 }
 
-fn compare(Compare { keys, relation, operand }: &Compare) -> wire::Compare {
+fn compare(Compare { keys, relation, operand }: &Compare) -> Result<wire::Compare, Response> {
     let result = match relation {
         Relation::Equal => CompareResult::Equal,
         Relation::NotEqual => CompareResult::NotEqual,
@@ -73,6 +75,7 @@ fn compare(Compare { keys, relation, operand }: &Compare) -> wire::Compare {
     };
     let (target, operand) = match operand.clone() {
         Operand::Value(it) => (CompareTarget::Value, TargetUnion::Value(it.into())),
+        Operand::Number(_) => return Err(inexpressible(operand)),
         Operand::Version(it) => (CompareTarget::Mod, TargetUnion::ModRevision(it.cast_signed())),
         Operand::Writes(it) => (CompareTarget::Version, TargetUnion::Version(it.cast_signed())),
         Operand::Created(it) => {
@@ -80,13 +83,13 @@ fn compare(Compare { keys, relation, operand }: &Compare) -> wire::Compare {
         }
     };
     let (key, end) = bounds(keys);
-    wire::Compare {
+    Ok(wire::Compare {
         result: result.into(),
         target: target.into(),
         key: key.into(),
         range_end: end.into(),
         target_union: Some(operand),
-    }
+    })
 }
 
 /// The results of a transaction whose ranges have no limit, and whose deletes return their rows.

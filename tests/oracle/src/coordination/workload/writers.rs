@@ -16,6 +16,11 @@ const LOCK: &str = "lock";
 /// The prefix of rows whose TTL exceeds the clock skew that a group tolerates.
 const LONG_LIVED: &str = "long/";
 
+/// The counter that clients push to, and the length at which they delete its entries. That has two
+/// digits, so that comparing it as text goes wrong.
+const QUEUE: &str = "queue";
+const QUEUE_LENGTH_MAX: i64 = 10;
+
 /// The longest pause between two requests of a client.
 const PAUSE_MS: u64 = 300;
 
@@ -102,6 +107,7 @@ impl<D: Driver> Client<'_, D> {
             let request = match self.driver.roll(10) {
                 0 => Request::List { revision: None },
                 1 => Request::List { revision: self.pick(&seen.revisions) },
+                2 if self.api == Api::Native => Request::Txn(self.push_or_clear()),
                 _ => Request::Txn(self.txn(&seen)),
             };
             let Response::Txn { revision, results, .. } = self.call(request).await else {
@@ -152,6 +158,34 @@ impl<D: Driver> Client<'_, D> {
         Txn { compare, then, otherwise }
     }
 
+    fn push_or_clear(&self) -> Txn {
+        let keys = Keys::Key(QUEUE.to_owned());
+        let operand = Operand::Number(QUEUE_LENGTH_MAX);
+        let values = (0..=self.driver.roll(4)).map(|_| self.new_value()).collect();
+        Txn {
+            compare: vec![Compare { keys, relation: Relation::Less, operand }],
+            then: vec![TxnOp::Push { key: QUEUE.to_owned(), values }],
+            otherwise: vec![TxnOp::Delete(Keys::Prefix(QUEUE.to_owned()))],
+        }
+    }
+
+    /// Changes the value of a leased row if it exists, or moves it to this lease.
+    fn update_leased(&self, lease: &str) -> Txn {
+        let key = self.leased_key();
+        let keys = Keys::Key(key.clone());
+        let exists = Compare { keys, relation: Relation::Greater, operand: Operand::Version(0) };
+        let update = if self.one_in(2) {
+            TxnOp::Update { key, value: Some(self.new_value()), lease: None }
+        } else {
+            TxnOp::Update { key, value: None, lease: Some(lease.to_owned()) }
+        };
+        Txn { compare: vec![exists], then: vec![update], ..Txn::default() }
+    }
+
+    fn leased_key(&self) -> String {
+        format!("leased/{}", self.driver.roll(4))
+    }
+
     fn compare(&self, seen: &Seen) -> Compare {
         use Relation::{Equal, Greater, Less, NotEqual};
         let row = self
@@ -176,11 +210,14 @@ impl<D: Driver> Client<'_, D> {
             let Response::Lease(lease) = self.call(Request::Grant { ttl_ms }).await else {
                 continue;
             };
-            let key = format!("leased/{}", self.driver.roll(4));
+            let key = self.leased_key();
             self.call(Request::Put(self.put(&key, Lifetime::Lease(lease.clone())))).await;
             if let Some(token) = self.acquire(&lease).await {
                 has_held = true;
                 self.hold(&lease, token, ttl_ms).await;
+            }
+            if self.api == Api::Native && self.one_in(2) {
+                self.call(Request::Txn(self.update_leased(&lease))).await;
             }
             // Some clients die, and leave their lease to expire.
             if !self.one_in(8) {
