@@ -15,7 +15,7 @@ use crate::request::Request;
 
 /// The settings of a new collection.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CollectionRequest"))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewCollection {
     /// The layout. The default is `hashed`.

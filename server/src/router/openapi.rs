@@ -6,6 +6,8 @@
 //! To add a body, derive `JsonSchema` for its type, list it in [`requests`] or [`responses`], refer
 //! to it from a path, and run the tests with `UPDATE_OPENAPI=1`.
 
+mod variants;
+
 use std::io::Read;
 use std::{env, fs};
 
@@ -107,7 +109,8 @@ fn responses(schemas: &mut SchemaGenerator) {
 fn schemas() -> Map<String, Value> {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into())
-        .with_transform(RecursiveTransform(simplify));
+        .with_transform(RecursiveTransform(simplify))
+        .with_transform(RecursiveTransform(widen_integer));
     let generate = |settings: SchemaSettings, add: fn(&mut SchemaGenerator)| {
         let mut generator = settings.into_generator();
         add(&mut generator);
@@ -128,6 +131,7 @@ fn schemas() -> Map<String, Value> {
     let numbered =
         all.keys().find(|it| it.strip_suffix('2').is_some_and(|it| all.contains_key(it)));
     assert_eq!(numbered, None, "two types have the same schema name");
+    all.values_mut().for_each(variants::merge);
     merge_extensions(all)
 }
 
@@ -167,6 +171,19 @@ fn simplify(schema: &mut Schema) {
     if !description.is_empty() {
         schema.insert("description".to_owned(), description.replace("`None`", "`null`").into());
     }
+}
+
+/// Generators know only signed formats, and give an integer with any other format 32 bits.
+fn widen_integer(schema: &mut Schema) {
+    let is_narrow =
+        schema.get("format").is_some_and(|format| format == "uint16" || format == "int32");
+    if is_integer(schema.as_value()) {
+        schema.insert("format".to_owned(), if is_narrow { "int32" } else { "int64" }.into());
+    }
+}
+
+fn is_integer(schema: &Value) -> bool {
+    schema["type"] == "integer" || schema["type"][0] == "integer"
 }
 
 /// Removes `null` from the optional fields of a response, which are omitted if they are `None`.
@@ -246,4 +263,25 @@ fn the_openapi_document_suits_generated_clients() {
         let is_text_first = content.trim_start().starts_with(r#""text/plain""#);
         assert_eq!(types.get("text/plain").is_some(), is_text_first, "{types}");
     }
+}
+
+#[test]
+fn every_openapi_integer_has_a_format_that_fits_its_bound() {
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
+    let mut pending = vec![&document];
+    while let Some(value) = pending.pop() {
+        pending.extend(value.as_array().into_iter().flatten());
+        pending.extend(value.as_object().into_iter().flat_map(Map::values));
+        if is_integer(value) {
+            let bits = if value["format"] == "int64" { 63 } else { 31 };
+            assert!(bits == 63 || value["format"] == "int32", "{value}");
+            assert!(value["maximum"].as_u64() < Some(1 << bits), "{value}");
+        }
+    }
+}
+
+/// In Go, the constructor of the schema `X` is `NewX`.
+#[test]
+fn no_openapi_schema_is_named_like_a_constructor() {
+    assert_eq!(schemas().keys().find(|name| name.starts_with("New")), None);
 }

@@ -17,7 +17,7 @@ pub(crate) struct EnableAuth {
 
 /// A request to create a token.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TokenRequest"))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewToken {
     /// The hash of a secret of your own. Without it, the node generates the secret.
@@ -34,7 +34,7 @@ pub(crate) struct NewToken {
 
 /// A request to assign a role to client certificates.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "BindingRequest"))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewBinding {
     /// The role's name.

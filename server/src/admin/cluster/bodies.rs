@@ -95,7 +95,7 @@ fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Op
 
 /// A request to add a data group.
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GroupRequest"))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewGroup {
     /// The number of replicas. The default is `cluster.replicas`.
