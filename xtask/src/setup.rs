@@ -47,6 +47,8 @@ pub(crate) enum Toolset {
     S3,
     /// For the Helm chart's tests, which run a Kubernetes node.
     Helm,
+    /// For `python/test` and `python/lint`.
+    Python,
     /// For `bench train`, which records the profile for `package --pgo`.
     Training,
 }

@@ -106,6 +106,9 @@ pub(super) const STEPS: &[Step] = &[
         .about("the web console in a browser")
         .tools(&[Toolset::Console])
         .in_turn(5, &["console/"]),
+    Step::new(Clusters, "python", r#"env BIN="$BIN" python/test"#)
+        .about("the Python client, directly and through the proxy")
+        .tools(&[Toolset::Python]),
     Step::new(Clusters, "examples", "cargo xtask test --profile examples")
         .about("the examples in Python and Go")
         .tools(&[Nextest, Protoc, Toolset::Examples])
@@ -128,7 +131,7 @@ pub(super) const STEPS: &[Step] = &[
         .tools(&[Toolset::Deny]),
     Step::new(Lints, "install", ".ci/check-install").about("that `cargo install` resolves"),
     Step::new(Lints, "sharing", ".ci/check-sharing").about("that builds share their dependencies"),
-    Step::new(Lints, "shellcheck", "shellcheck .ci/check-dist .ci/check-sharing .ci/lint .ci/run")
+    Step::new(Lints, "shellcheck", SHELLCHECK)
         .about("lints of CI's scripts")
         .tools(&[Toolset::Shellcheck]),
     Step::new(Lints, "clippy", ".ci/lint clippy --bins --tests --examples -- -D warnings")
@@ -138,6 +141,9 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Lints, "console-lint", ".ci/idle console/lint")
         .about("lints and types of JavaScript and Python")
         .tools(&[Toolset::ConsoleLint]),
+    Step::new(Lints, "python-lint", ".ci/idle python/lint")
+        .about("lints and types of the Python client")
+        .tools(&[Toolset::Python]),
     Step::new(First, "quick-start", "cargo build --locked --bin rdb --bin rdbctl")
         .about("the README's build")
         .for_release(),
@@ -152,6 +158,9 @@ pub(super) const STEPS: &[Step] = &[
         .needing(ENGINE)
         .for_release(),
 ];
+
+const SHELLCHECK: &str =
+    "shellcheck .ci/check-dist .ci/check-sharing .ci/lint .ci/run python/lint python/test";
 
 const IMAGE_FROM_SOURCE: &str = "env RDB_TEST_IMAGE_FROM_SOURCE=1 RDB_PROFILE=dist \
     cargo xtask test --profile containers promises --no-capture";

@@ -2,7 +2,7 @@
 
 use super::Toolset::{
     Cluster, Console, ConsoleLint, Containers, Deny, Examples, Faults, Helm, Kubernetes, Nextest,
-    Package, Protoc, S3, Shellcheck, Training,
+    Package, Protoc, Python, S3, Shellcheck, Training,
 };
 use super::tool::Source::{Apt, Cargo, Conda, NewerDebian, Pip, Unpacked};
 use super::tool::Tool;
@@ -23,7 +23,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("libfaketime", Apt, &[], &[Cluster, Faults]).checked_by(&[HAS_FAKETIME]),
     Tool::new("lmdb-utils", Apt, &["mdb_stat"], &[Cluster, Containers]),
     Tool::new("make", Apt, &["make"], &[Cluster]),
-    Tool::new("openssl", Apt, &["openssl"], &[Cluster, Containers, Package, Console, Helm]),
+    Tool::new("openssl", Apt, &["openssl"], &[Cluster, Containers, Package, Console, Helm, Python]),
     // These two compile the crate `etcd-client`, which only tests use.
     Tool::new("protobuf-compiler", Apt, &["protoc"], &[Protoc]),
     Tool::new("libprotobuf-dev", Apt, &[], &[Protoc])
@@ -35,7 +35,8 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
         .checked_by(&["/usr/bin/python3 -Bc 'import requests'"]),
     Tool::new("python3-selenium", Apt, &[], &[Console])
         .checked_by(&["/usr/bin/python3 -Bc 'import selenium'"]),
-    Tool::new("python3-venv", Apt, &[], &[Cluster]).checked_by(&["python3 -Bc 'import ensurepip'"]),
+    Tool::new("python3-venv", Apt, &[], &[Cluster, Python])
+        .checked_by(&["python3 -Bc 'import ensurepip'"]),
     Tool::new("python3", Apt, &["python3"], &[Helm]),
     Tool::new("runc", Apt, &["runc"], &[Helm]),
     Tool::new("shellcheck", Apt, &["shellcheck"], &[Shellcheck]),
@@ -49,7 +50,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("golang-etcd-server-dev", Unpacked, &[], &[Examples, Training])
         .checked_by(&["etcd=usr/share/gocode/src/go.etcd.io/etcd
         ls /$etcd || ls target/tools/golang-etcd-server-dev/$etcd"]),
-    Tool::new("haproxy", Unpacked, &["haproxy"], &[Cluster, Faults, Console, Training])
+    Tool::new("haproxy", Unpacked, &["haproxy"], &[Cluster, Faults, Console, Python, Training])
         .checked_by(&["haproxy -v"]),
     Tool::new("procps", Unpacked, &["pgrep", "sysctl"], &[Helm]),
     Tool::new("prometheus", Unpacked, &["prometheus", "promtool"], &[Cluster, Containers, Helm]),
@@ -78,6 +79,8 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("cargo-nextest", Cargo(NEXTEST), &["cargo-nextest"], &[Nextest])
         .checked_by(&["cargo nextest --version"])
         .at_least(NEXTEST),
+    Tool::new("python", Pip("python/requirements.txt"), &[], &[Python])
+        .checked_by(&["cmp python/requirements.txt target/tools/python/requirements.txt"]),
     Tool::new("schemathesis", Pip("tests/cluster/schemathesis/requirements.txt"), &[], &[Cluster])
         .checked_by(&["file=schemathesis/requirements.txt
             cmp tests/cluster/$file target/tools/$file"]),

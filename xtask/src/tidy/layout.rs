@@ -14,10 +14,10 @@ use crate::metadata::{list, text};
 use crate::relative;
 use crate::tree::Text;
 
-/// The folders at the root that hold the product: its crates, and the web console.
-const PRODUCT: [&str; 11] = [
-    "api", "client", "cmd", "console", "control", "gateway", "lib", "raft", "server", "state",
-    "wal",
+/// The folders at the root that hold the product: its crates, the console and the Python client.
+const PRODUCT: [&str; 12] = [
+    "api", "client", "cmd", "console", "control", "gateway", "lib", "python", "raft", "server",
+    "state", "wal",
 ];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.

@@ -1,0 +1,133 @@
+"""The requests, responses and failures that pass between a session and its HTTP library."""
+
+import json
+import re
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Literal, NamedTuple, Self, TypeAlias
+from urllib.parse import quote, urlencode
+
+from ._errors import OutcomeUnknown
+from ._rows import Json
+from ._settings import Endpoint
+
+Lane: TypeAlias = Literal["calls", "renewals", "waits"]
+"""Each lane has its own connections, so that neither a renewal nor a call queues behind a wait."""
+
+# OpenSSL's reasons for a handshake that fails again when it is repeated.
+_TLS_REFUSAL = re.compile("CERTIFICATE|UNKNOWN_CA|ALERT_DECRYPT_ERROR|WRONG_VERSION_NUMBER")
+
+
+@dataclass(slots=True)
+class Request:
+    """What every attempt of one call sends."""
+
+    method: str
+    target: str
+    body: bytes | None = None
+    headers: Mapping[str, str] | None = None
+    writes: bool = False
+    idempotency_key: str | None = None
+    results: tuple[str, ...] = ()
+    """The error codes that count as a result, because every attempt gets the same one."""
+    lane: Lane = "calls"
+    timeout: float | None = None
+    first_attempt_timeout: float | None = None
+
+
+class Attempt(NamedTuple):
+    request: Request
+    endpoint: Endpoint
+    headers: dict[str, str]
+    timeout: float
+
+
+class Response(NamedTuple):
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    def json(self) -> Json:
+        fields = parse_object(self.body)
+        if fields is None:
+            raise OutcomeUnknown("bad_response", f"the response is not rdb's: {self.body[:80]!r}")
+        return fields
+
+
+@dataclass(eq=False)
+class AttemptFailed(Exception):
+    """Why one attempt has no result."""
+
+    code: str
+    message: str
+    may_have_applied: bool
+    is_temporary: bool = True
+    status: int = 0
+    retry_after: float = 0.0
+
+    @classmethod
+    def from_exception(cls, error: BaseException, was_sent: bool) -> Self:
+        """Describes an error of the HTTP library by its innermost cause."""
+        while not isinstance(error, ssl.SSLError | TimeoutError) and error.__cause__:
+            error = error.__cause__
+
+        if isinstance(error, ssl.SSLCertVerificationError):
+            advice = "check `ca` and the endpoint's host name"
+            message = f"its certificate is not trusted: {error.verify_message}; {advice}"
+            return cls("tls", message, may_have_applied=False)
+        # With TLS 1.3, a client learns only after its request that the handshake has failed.
+        if isinstance(error, ssl.SSLError) and _TLS_REFUSAL.search(str(error)):
+            message = f"the TLS handshake failed: {error.reason}; check the port and `cert`"
+            return cls("tls", message, may_have_applied=False)
+
+        cause = "timed out" if isinstance(error, TimeoutError) else str(error) or repr(error)
+        if was_sent:
+            return cls("no_response", f"no response: {cause}", may_have_applied=True)
+        return cls("unreachable", f"cannot connect: {cause}", may_have_applied=False)
+
+    @classmethod
+    def from_response(cls, response: Response) -> Self:
+        status = response.status
+        problem = parse_object(response.body) or {}
+        if "applied" not in problem:
+            # Another proxy has responded, and may have passed the request on.
+            is_temporary = status >= 500 or status in (408, 429)
+            message = f"status {status} with a body that is not rdb's: {response.body[:80]!r}"
+            code = response.headers.get("Rdb-Error", "bad_response")
+            return cls(code, message, is_temporary, is_temporary, status)
+
+        failure = cls.from_problem(problem | {"status": status})
+        retry_after = response.headers.get("Retry-After", "")
+        if failure.code == "rate_limited" and retry_after.isdecimal():
+            failure.retry_after = float(retry_after)
+        return failure
+
+    @classmethod
+    def from_problem(cls, problem: Json) -> Self:
+        return cls(
+            code=problem["code"],
+            message=problem.get("detail", ""),
+            may_have_applied=problem["applied"] != "no",
+            is_temporary=problem.get("retryable", False),
+            status=problem.get("status", 0),
+        )
+
+
+def target(*segments: str | bytes, **query: object) -> str:
+    """Returns the path of a route, with the parameters that are not `None`."""
+    path = "/v1/" + "/".join(quote(segment, safe="") for segment in segments)
+    given = {name: value for name, value in query.items() if value is not None}
+    return f"{path}?{urlencode(given)}" if given else path
+
+
+def json_body(fields: Json) -> bytes:
+    return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def parse_object(text: bytes | bytearray) -> Json | None:
+    try:
+        fields = json.loads(text)
+    except ValueError:
+        return None
+    return fields if isinstance(fields, dict) else None

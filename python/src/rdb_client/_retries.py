@@ -1,0 +1,106 @@
+"""Decides whether a call makes another attempt, and which error it ends with. It does no I/O."""
+
+import os
+
+from ._arguments import as_header, milliseconds
+from ._clock import Deadline, backoff
+from ._errors import AuthError, Error, OutcomeUnknown, Unavailable, refusal
+from ._http import Attempt, AttemptFailed, Request
+from ._settings import Endpoint, Settings
+
+# Nodes remember an idempotency key for ten minutes. A later retry could run again.
+CALL_SECONDS_MAX = 540.0
+
+# A hung node must leave time for the others. The limit grows, so that slow requests succeed too.
+FIRST_ATTEMPT_SECONDS = 2.0
+ATTEMPT_GROWTH = 1.5
+
+# A shorter attempt would mostly turn "not applied" into "unknown".
+ATTEMPT_SECONDS_MIN = 0.25
+
+# The node gives up before the client does, so that it can say whether the write was applied.
+NODE_SHARE = 0.8
+
+
+class Retries:
+    """The attempts of one call. All of them have the same idempotency key."""
+
+    def __init__(self, request: Request, settings: Settings) -> None:
+        self._request = request
+        self._endpoints = len(settings.endpoints)
+        self._headers = _headers(request, settings)
+
+        timeout = settings.timeout if request.timeout is None else request.timeout
+        self._timeout = min(timeout, CALL_SECONDS_MAX)
+        self._deadline = Deadline(self._timeout)
+        first = min(request.first_attempt_timeout or FIRST_ATTEMPT_SECONDS, timeout / 3)
+        self._attempt_timeout = max(first, ATTEMPT_SECONDS_MIN)
+        self._node_deadline = self._deadline
+
+        self._failed_attempts = 0
+        self._failures: dict[Endpoint, AttemptFailed] = {}
+        self._may_have_applied = False
+
+    def begin(self, endpoint: Endpoint) -> Attempt:
+        """Returns the next attempt. The deadline may have passed if the process was suspended."""
+        timeout = min(self._attempt_timeout, self._deadline.remaining)
+        if timeout == 0:
+            raise self._timed_out()
+
+        self._node_deadline = Deadline(NODE_SHARE * timeout)
+        headers = self._headers | {"Rdb-Timeout-Ms": str(milliseconds(NODE_SHARE * timeout))}
+        return Attempt(self._request, endpoint, headers, timeout)
+
+    def pause_after(self, endpoint: Endpoint, failure: AttemptFailed) -> float:
+        """Returns the seconds before the next attempt, or raises the call's error."""
+        self._failed_attempts += 1
+        self._failures[endpoint] = failure
+        self._may_have_applied |= self._request.writes and failure.may_have_applied
+        if self._node_deadline.has_passed:
+            self._attempt_timeout *= ATTEMPT_GROWTH
+
+        if not failure.is_temporary:
+            raise self.final(refusal(failure.status, failure.code, failure.message))
+        if sum(last.code == "tls" for last in self._failures.values()) == self._endpoints:
+            raise self.final(AuthError("tls", self._describe_failures()))
+
+        spare = self._deadline.remaining - min(ATTEMPT_SECONDS_MIN, self._timeout / 4)
+        if spare <= 0:
+            raise self._timed_out()
+        return min(self._backoff(failure), spare)
+
+    def final(self, error: Error) -> Error:
+        """Returns the error to raise. No refusal shows that an earlier attempt had no effect."""
+        if self._may_have_applied:
+            return OutcomeUnknown(error.code, f"the write may have taken effect: {error.message}")
+        return error
+
+    def _backoff(self, failure: AttemptFailed) -> float:
+        rounds, position = divmod(self._failed_attempts, self._endpoints)
+        if position == 0 and failure.retry_after:
+            return failure.retry_after
+        # All nodes forward to the same leader, so another one does not help against overload.
+        if failure.status == 429:
+            return backoff(self._failed_attempts)
+        return backoff(rounds) if position == 0 else 0.0
+
+    def _timed_out(self) -> Error:
+        # A node's response says more than a failed connection.
+        telling = max(self._failures.values(), key=lambda failure: failure.status, default=None)
+        message = f"no endpoint succeeded within {self._timeout:.3g} s: {self._describe_failures()}"
+        return self.final(Unavailable(telling.code if telling else "timeout", message))
+
+    def _describe_failures(self) -> str:
+        return "; ".join(f"{node}: {failure.message}" for node, failure in self._failures.items())
+
+
+def _headers(request: Request, settings: Settings) -> dict[str, str]:
+    headers = {"User-Agent": "rdb-client", **(request.headers or {})}
+    if settings.token:
+        headers["Authorization"] = f"Bearer {settings.token}"
+    if request.idempotency_key is not None:
+        headers["Idempotency-Key"] = as_header(request.idempotency_key, "idempotency_key")
+    elif request.writes:
+        # Unlike a seeded generator, this differs between forked processes.
+        headers["Idempotency-Key"] = os.urandom(16).hex()
+    return headers

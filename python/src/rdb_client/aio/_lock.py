@@ -1,0 +1,98 @@
+"""Fair locks with fencing tokens."""
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+
+from .._arguments import as_text
+from .._errors import Unavailable
+from .._http import Request, target
+from .._rows import decode, encode
+from .._waiting import INTERRUPTIONS, Wait
+from . import _lease
+from ._adapter import sleep
+from ._lease import Lease
+from ._routes import Routes
+from ._session import CLEANUP_SECONDS
+
+# The longest attempt of a request that waits. A node responds after about half of it.
+POLL_SECONDS = 6.0
+
+
+class Lock:
+    """A lock that this client has acquired. Each later holder gets a higher `token`."""
+
+    def __init__(self, subject: str, lease: Lease, key: bytes, token: int) -> None:
+        self.lease = lease
+        self.key = as_text(key)
+        self.token = token
+        self._subject = subject
+        lease._fence.append(encode(key=key) | {"created": token})
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.key!r}, token {self.token}>"
+
+    @property
+    def lost(self) -> bool:
+        """Whether another client may hold it by now. That is final."""
+        return self.lease.lost
+
+    async def wait_lost(self, wait: float | None = None) -> bool:
+        """Waits until it is lost or `wait` has passed, and returns whether it is lost."""
+        return await self.lease.wait_lost(wait)
+
+    def _check(self) -> None:
+        self.lease._check(self._subject)
+
+
+@asynccontextmanager
+async def hold(
+    routes: Routes, name: bytes, value: bytes, ttl: float, seconds: float | None
+) -> AsyncIterator[Lock]:
+    wait = Wait(seconds, _subject(name))
+    while True:
+        try:
+            # The lease comes first, so that revoking it withdraws any request that is in flight.
+            async with AsyncExitStack() as cleanup:
+                lease = await cleanup.enter_async_context(_lease.hold(routes, ttl))
+                wait.record_contact()
+                lock = await _acquire(routes, name, value, lease, wait)
+                release = cleanup.pop_all()
+                break
+        except INTERRUPTIONS as error:
+            await sleep(wait.pause_after(error))
+            wait.check()
+
+    async with release:
+        yield lock
+
+        lock._check()
+        # If the cluster does not respond, the lease's time was enough for the block.
+        with suppress(Unavailable):
+            await lease._verify_fence(CLEANUP_SECONDS)
+            lock._check()
+
+
+async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait: Wait) -> Lock:
+    while True:
+        queues = None if wait.has_passed else "true"
+        request = Request(
+            "POST",
+            target("locks", routes.collection, name, lease=lease.id, wait=queues),
+            value,
+            writes=True,
+            results=("locked",),
+            lane="waits",
+            first_attempt_timeout=min(wait.remaining, POLL_SECONDS),
+        )
+        response = await routes.session.send(request)
+        lease._check("the place in the lock's queue")
+
+        # The status 202 means that the request is still queued.
+        if response.status == 200:
+            held = response.json()
+            return Lock(_subject(name), lease, decode(held, "key"), held["token"])
+        wait.check()
+
+
+def _subject(name: bytes) -> str:
+    return f"the lock {as_text(name)!r}"

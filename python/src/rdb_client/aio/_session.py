@@ -1,0 +1,103 @@
+"""Sends a client's requests, and retries them on its other endpoints."""
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol, TypeVar
+
+from .._clock import Deadline
+from .._errors import Rejected
+from .._http import Attempt, AttemptFailed, Request, Response
+from .._retries import Retries
+from .._settings import Endpoint, Settings
+from ._adapter import Body, Returned, Transport, resolve, sleep
+
+T = TypeVar("T")
+
+# How long a cleanup may delay an exception, a cancellation or the end of a client.
+CLEANUP_SECONDS = 2.0
+
+
+class Revocable(Protocol):
+    async def _revoke(self, timeout: float) -> None: ...
+
+
+@dataclass
+class Resources:
+    """What a client holds in one process."""
+
+    transport: Transport
+    leases: set[Revocable] = field(default_factory=set)
+    streams: set[Body] = field(default_factory=set)
+
+
+class Session:
+    """The state that all handles of one client share."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.is_closed = False
+        self.hashed_collections: set[str] = set()
+        self._preferred = settings.endpoints[0]
+        # A forked child leaves the entry of its parent alone, which still uses those connections.
+        self._resources_by_pid: dict[int, Resources] = {}
+
+    @property
+    def resources(self) -> Resources:
+        pid = os.getpid()
+        if pid not in self._resources_by_pid:
+            # Of two threads, only the first adds its entry.
+            self._resources_by_pid.setdefault(pid, Resources(Transport(self.settings.tls)))
+        return self._resources_by_pid[pid]
+
+    async def send(self, request: Request) -> Response:
+        """Returns a response that is a success, or has one of the codes in `request.results`."""
+        return await self.retry(request, self._send_once)
+
+    async def retry(self, request: Request, run: Callable[[Attempt], Returned[T]]) -> T:
+        """Runs attempts until one does not raise `AttemptFailed`, or the call fails."""
+        retries = Retries(request, self.settings)
+        endpoint = self._preferred
+        while not self.is_closed:
+            try:
+                return await resolve(run(retries.begin(endpoint)))
+            except AttemptFailed as error:
+                failure = error
+
+            following = self.avoid(endpoint) if failure.is_temporary else endpoint
+            await sleep(retries.pause_after(endpoint, failure))
+            endpoint = following
+        raise retries.final(Rejected("closed", "the client is closed"))
+
+    def avoid(self, endpoint: Endpoint) -> Endpoint:
+        """Returns the next endpoint, at which new calls start if they would have started here."""
+        endpoints = self.settings.endpoints
+        following = endpoints[(endpoints.index(endpoint) + 1) % len(endpoints)]
+        if self._preferred == endpoint:
+            self._preferred = following
+        return following
+
+    async def close(self) -> None:
+        resources = self.resources
+        deadline = Deadline(self.settings.timeout)
+        try:
+            for lease in list(resources.leases):
+                await lease._revoke(min(deadline.remaining, CLEANUP_SECONDS))
+        finally:
+            self.is_closed = True
+            for stream in list(resources.streams):
+                stream.close()
+            await resources.transport.close()
+
+    async def _send_once(self, attempt: Attempt) -> Response:
+        response = await self.resources.transport.send(attempt)
+        if "Rdb-Stalled" in response.headers:
+            self.avoid(attempt.endpoint)
+
+        # A web server at the wrong port must not acknowledge a write.
+        is_page = response.headers.get("Content-Type", "").startswith("text/html")
+        if response.status >= 300 or is_page:
+            failure = AttemptFailed.from_response(response)
+            if failure.code not in attempt.request.results:
+                raise failure
+        return response

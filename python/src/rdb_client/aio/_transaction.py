@@ -1,0 +1,288 @@
+"""Transaction functions, with optimistic concurrency control.
+
+A function reads one snapshot and buffers its writes. The commit checks that all that it has read is
+unchanged, so the function appears to run at that instant.
+"""
+
+import operator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+from typing import Literal, NamedTuple
+
+from .. import _writes
+from .._arguments import Data, as_integer, as_key, as_limit, as_text
+from .._clock import Deadline, backoff
+from .._errors import Compacted, ConditionFailed, Conflict, Rejected
+from .._keys import KeyRange, successor
+from .._rows import Json, Row, decode, decode_row, encode
+from .._writes import Write
+from ._adapter import resolve, sleep
+from ._lease import Lease, lifetime
+from ._lock import Lock
+from ._routes import PAGE_ROWS, TXN_PARTS_MAX, Routes
+
+# With longer pauses, a function that has lost a few times would rarely get another chance.
+CONFLICT_PAUSE_MAX = 0.2
+
+RELATIONS: dict[str, Callable[[int, int], bool]] = {
+    "=": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+
+
+class Requirement(NamedTuple):
+    key: bytes
+    op: str
+    number: int
+
+    def as_json(self) -> Json:
+        return encode(key=self.key) | {"op": self.op, "number": self.number}
+
+    def check(self, row: Row | None) -> None:
+        found = _writes.parse_number(row.value if row else None)
+        if found is None or not RELATIONS[self.op](found, self.number):
+            required = f"{as_text(self.key)!r} must be {self.op} {self.number}"
+            actual = "not a number" if found is None else found
+            raise ConditionFailed("mismatch", f"{required}, but is {actual}")
+
+
+class Transaction:
+    """The argument of a transaction function. Its writes take effect when the function returns."""
+
+    def __init__(self, routes: Routes) -> None:
+        self._routes = routes
+        self._revision: int | None = None
+        self._reads: dict[bytes, Row | None] = {}
+        self._scanned: list[KeyRange] = []
+        self._writes: dict[bytes, list[Write]] = {}
+        self._requirements: list[Requirement] = []
+        self._has_returned = False
+        self._has_lost_snapshot = False
+
+    async def get(self, key: Data) -> Row | None:
+        """Returns the row. A row with a buffered write has the new value, and version 0."""
+        self._check_running()
+        key = as_key(key)
+        stored = await self._stored(key)
+        return _writes.overlay(self._writes[key], stored) if key in self._writes else stored
+
+    async def scan(
+        self,
+        prefix: Data = "",
+        *,
+        start: Data | None = None,
+        end: Data | None = None,
+        limit: int | None = None,
+    ) -> AsyncIterator[Row]:
+        """Yields rows in key order, as `get` returns them. Buffered pushes add no entries."""
+        keys = KeyRange.of(prefix, start, end)
+        wanted = as_limit(limit)
+        # Only the part that the function consumes can conflict.
+        slot = len(self._scanned)
+        self._scanned.append(KeyRange(keys.start, keys.start))
+        written = [key for key in self._writes if key in keys]
+
+        rest = keys
+        while wanted > 0 and not rest.is_empty:
+            self._check_running()
+            stored, covered = await self._read_page(rest, min(wanted + len(written), PAGE_ROWS))
+            for key in sorted(stored.keys() | {key for key in written if key in covered}):
+                self._reads[key] = stored.get(key)
+                self._scanned[slot] = KeyRange(keys.start, successor(key))
+                if row := await self.get(key):
+                    yield row
+                    wanted -= 1
+                if wanted == 0:
+                    return
+
+            self._scanned[slot] = KeyRange(keys.start, covered.end)
+            if covered.end is None:
+                return
+            rest = KeyRange(covered.end, keys.end)
+
+    def put(
+        self, key: Data, value: Data, *, ttl: float | None = None, lease: Lease | str | None = None
+    ) -> None:
+        """Replaces the row, including its TTL or lease."""
+        self._add(_writes.put(key, value, lifetime(self._routes, ttl, lease)))
+
+    def update(
+        self,
+        key: Data,
+        value: Data | None = None,
+        *,
+        ttl: float | None = None,
+        lease: Lease | str | None = None,
+    ) -> None:
+        """Changes an existing row's value or lifetime, and keeps the other."""
+        self._add(_writes.update(key, value, lifetime(self._routes, ttl, lease)))
+
+    def delete(self, key: Data) -> None:
+        """Deletes the row, if it exists."""
+        self._add(_writes.delete(key))
+
+    def increment(
+        self, key: Data, by: int = 1, *, ttl: float | None = None, lease: Lease | str | None = None
+    ) -> None:
+        """Adds to the row's number. That does not read it, and so causes no conflict."""
+        self._add(_writes.increment(key, by, lifetime(self._routes, ttl, lease)))
+
+    def push(
+        self,
+        key: Data,
+        value: Data,
+        *more: Data,
+        ttl: float | None = None,
+        lease: Lease | str | None = None,
+    ) -> None:
+        """Creates rows under the next numbers of the counter `key`, without a conflict."""
+        self._add(_writes.push(key, (value, *more), lifetime(self._routes, ttl, lease)))
+
+    def require(
+        self, key: Data, op: Literal["=", "==", "!=", "<", "<=", ">", ">="], number: int
+    ) -> None:
+        """Makes the commit raise `ConditionFailed` unless the row's number compares like this.
+
+        It sees the value before this transaction's writes. A missing row counts as 0.
+        """
+        self._check_running()
+        relation = "=" if op == "==" else op
+        if relation not in RELATIONS:
+            raise ValueError(f"op must be one of {', '.join(RELATIONS)}, not {op!r}")
+        self._requirements.append(Requirement(as_key(key), relation, as_integer(number, "number")))
+
+    def _check_running(self) -> None:
+        if self._has_returned:
+            raise RuntimeError("a transaction can only be used until its function returns")
+
+    def _add(self, write: Write) -> None:
+        self._check_running()
+        _writes.add(self._writes.setdefault(write.key, []), write)
+
+    @contextmanager
+    def _reading_snapshot(self) -> Iterator[None]:
+        """Records a compaction, because the function may catch the error."""
+        try:
+            yield
+        except Compacted:
+            self._has_lost_snapshot = True
+            raise
+
+    async def _stored(self, key: bytes) -> Row | None:
+        """Returns the row in the snapshot, unless a write has replaced it."""
+        if key in self._writes and self._writes[key][0].replaces_row:
+            return None
+
+        while key not in self._reads:
+            with self._reading_snapshot():
+                (row,), revision = await self._routes.get_many([key], self._revision)
+            if self._pin(revision):
+                self._reads[key] = row
+        return self._reads[key]
+
+    async def _read_page(self, keys: KeyRange, limit: int) -> tuple[dict[bytes, Row], KeyRange]:
+        """Returns the first rows in the snapshot, and the range in which it has no others."""
+        # At revision 0, the collection did not exist.
+        while (revision := self._revision) != 0:
+            read = {"range": keys.as_json() | {"limit": limit, "revision": revision}}
+            with self._reading_snapshot():
+                (page,), current = await self._routes.read([read])
+            if self._pin(revision or current):
+                rows = {decode(row, "key"): decode_row(row) for row in page["rows"]}
+                return rows, KeyRange(keys.start, successor(max(rows))) if page["more"] else keys
+        return {}, keys
+
+    def _pin(self, revision: int | None) -> bool:
+        """Returns whether a read is part of the snapshot. Concurrent first reads may differ."""
+        if self._revision is None:
+            self._revision = revision
+        return self._revision == revision
+
+    async def _commit(self, fence: Lock | None) -> bool:
+        """Returns false after a conflict."""
+        if self._has_lost_snapshot:
+            return False
+        # The snapshot was current during the call, so reads alone need no check.
+        if not (self._writes or self._requirements or fence):
+            return True
+
+        _check_size(len(self._writes), "writes")
+        operations = [await self._merged(key) for key in self._writes]
+        compare = self._comparisons() + (fence.lease._fence if fence else [])
+        _check_size(len(compare), "comparisons, one for each row that it reads")
+        if fence:
+            fence._check()
+
+        txn = {"compare": compare, "then": operations}
+        outcome = await self._routes.txn(txn, writes=bool(operations))
+        if not outcome["succeeded"]:
+            await self._raise_unless_conflict(fence, outcome["revision"])
+        return bool(outcome["succeeded"])
+
+    async def _merged(self, key: bytes) -> Json:
+        pending = self._writes[key]
+        if len(pending) == 1:
+            return pending[0].as_json()
+        return _writes.merge(pending, await self._stored(key)).as_json()
+
+    def _comparisons(self) -> list[Json]:
+        # A range finds new and changed rows. A deleted one needs the comparison of its key.
+        unchanged = {"version": self._revision, "op": "<="}
+        ranges = [keys.as_json() | unchanged for keys in self._scanned if not keys.is_empty]
+        versions = {key: row.version if row else 0 for key, row in self._reads.items()}
+        rows = [encode(key=key) | {"version": version} for key, version in versions.items()]
+        return rows + ranges + [requirement.as_json() for requirement in self._requirements]
+
+    async def _raise_unless_conflict(self, fence: Lock | None, failed_at: int) -> None:
+        if fence:
+            await fence.lease._verify_fence()
+            fence._check()
+
+        # A requirement may follow from the function's reads, so it must fail in their snapshot.
+        self._pin(failed_at)
+        keys = [requirement.key for requirement in self._requirements]
+        with self._reading_snapshot():
+            rows, _ = await self._routes.get_many(keys, self._revision)
+        for requirement, row in zip(self._requirements, rows, strict=True):
+            requirement.check(row)
+
+
+async def run(
+    routes: Routes, function: Callable[[Transaction], object], fence: Lock | None
+) -> object:
+    """Runs the function until it commits. An unknown commit raises, and is never run again."""
+    if not isinstance(fence, Lock | None):
+        raise TypeError(f"fence must be a Lock from a with block, not {type(fence).__name__}")
+    if fence and fence.lease._routes.collection != routes.collection:
+        raise ValueError("a fence must be in the transaction's collection; use its token elsewhere")
+
+    deadline = Deadline(routes.session.settings.timeout)
+    conflicts = 0
+    while True:
+        tx = Transaction(routes)
+        try:
+            result = await resolve(function(tx))
+            tx._has_returned = True
+            if await tx._commit(fence):
+                return result
+        except Compacted:
+            if not tx._has_lost_snapshot:
+                raise
+        finally:
+            tx._has_returned = True
+
+        await sleep(min(backoff(conflicts, CONFLICT_PAUSE_MAX), deadline.remaining))
+        conflicts += 1
+        if deadline.has_passed:
+            advice = "read fewer rows, or use require and increment"
+            raise Conflict("conflict", f"the transaction conflicted {conflicts} times; {advice}")
+
+
+def _check_size(count: int, parts: str) -> None:
+    if count > TXN_PARTS_MAX:
+        limit = f"a transaction has at most {TXN_PARTS_MAX} {parts}"
+        raise Rejected("too_large", f"{limit}; this one needs {count}")

@@ -1,0 +1,184 @@
+"""Transaction functions."""
+
+import contextlib
+import random
+
+import pytest
+
+from cluster import PATIENCE_SECONDS
+
+from ._adapter import rdb, together
+from .support import LONG, compact, contents, fails
+
+
+async def test_guarded_decrements_neither_conflict_nor_oversell(shop):
+    await shop.put("stock", "12")
+    runs = []
+
+    def buy(tx, user):
+        runs.append(user)
+        tx.require("stock", ">=", 1)
+        tx.increment("stock", -1)
+        tx.push("orders", user)
+        return user
+
+    async def try_to_buy():
+        with contextlib.suppress(rdb.ConditionFailed):
+            return await shop.transact(buy, "ann")
+
+    assert (await together(*[try_to_buy] * 20)).count("ann") == 12
+    assert len(runs) == 20
+    assert (await shop.get("stock")).value == b"0"
+    assert await shop.count("orders/") == 12
+
+
+async def test_reads_are_a_snapshot_and_a_change_reruns_the_function(shop):
+    seen = []
+
+    async def function(tx):
+        first = await tx.get("a")
+        if len(seen) < 2:
+            await shop.txn({"then": [{"increment": {"key": key}} for key in "ab"]})
+        second = await tx.get("b")
+        seen.append([row and row.value for row in (first, second)])
+        tx.put("c", "")
+
+    await shop.transact(function)
+
+    assert seen == [[None, None], [b"1", b"1"], [b"2", b"2"]]
+
+
+@pytest.mark.parametrize(
+    ("key", "deletes", "limit", "runs"),
+    [
+        ("k/1", False, 1, 2),
+        ("k/2", True, 1, 2),
+        ("k/3", False, 1, 1),
+        ("k/9", False, None, 2),
+        ("l", False, None, 1),
+    ],
+)
+async def test_a_scan_conflicts_with_changes_in_what_it_covered(shop, key, deletes, limit, runs):
+    await shop.transact(lambda tx: [tx.put("k/2", ""), tx.put("k/4", "")])
+    scans = []
+
+    async def function(tx):
+        scans.append(await contents(tx, "k/", limit=limit))
+        if len(scans) == 1:
+            await (shop.delete(key) if deletes else shop.put(key, ""))
+        tx.put("result", "")
+
+    await shop.transact(function)
+
+    assert len(scans) == runs
+
+
+async def test_buffered_writes_act_like_writes_in_order(shop):
+    generator = random.Random(1)
+
+    def describe(row):
+        return int(row.value), row.ttl is not None
+
+    async def function(tx, model):
+        for _ in range(generator.randrange(8)):
+            key = generator.choice("abc")
+            ttl = generator.choice([None, LONG])
+            value, expires = model.get(key, (0, ttl is not None))
+            match generator.randrange(6):
+                case 0:
+                    tx.put(key, "7", ttl=ttl)
+                    model[key] = (7, ttl is not None)
+                case 1:
+                    tx.delete(key)
+                    model.pop(key, None)
+                case 2 if key in model:
+                    tx.update(key, None if ttl else "3", ttl=ttl)
+                    model[key] = (value, True) if ttl else (3, expires)
+                case 3:
+                    found = [(row.key, describe(row)) async for row in tx.scan(limit=2)]
+                    assert found == sorted(model.items())[:2]
+                case _:
+                    tx.increment(key, 2, ttl=ttl)
+                    model[key] = (value + 2, expires)
+
+    model = {}
+    for _ in range(80):
+        await shop.transact(function, model)
+        assert {row.key: describe(row) async for row in shop.scan()} == model
+
+
+async def test_pushes_merge_and_their_entries_stay_invisible(shop):
+    async def function(tx):
+        tx.push("feed", "a")
+        tx.push("feed", "b")
+        with fails(rdb.Rejected, "duplicate_key"):
+            tx.delete("feed")
+        return await contents(tx)
+
+    assert await shop.transact(function) == {"feed": b"2"}
+    assert [row.value for row in await shop.tail("feed", 9)] == [b"b", b"a"]
+
+
+async def test_a_requirement_that_follows_from_an_outdated_read_is_a_conflict(shop):
+    await shop.put("n", "1")
+
+    async def function(tx):
+        number = int((await tx.get("n")).value)
+        if number == 1:
+            await shop.put("n", "2")
+        tx.require("n", "==", number)
+        return number
+
+    assert await shop.transact(function) == 2
+    await shop.put("n", "1_0")
+    with fails(rdb.ConditionFailed, "mismatch", "'n' must be != 0, but is not a number"):
+        await shop.transact(lambda tx: tx.require("n", "!=", 0))
+
+
+async def test_a_compaction_reruns_a_function_that_catches_it(shop, cluster):
+    await shop.put("b", "1")
+    runs = []
+
+    async def function(tx):
+        runs.append(await tx.get("a"))
+        if len(runs) == 1:
+            compact(cluster, shop.name)
+        with contextlib.suppress(rdb.Error):
+            return (await tx.get("b")).value
+
+    assert await shop.transact(function) == b"1"
+    assert len(runs) == 2
+
+
+async def test_conflicts_end_at_the_timeout(shop, suspend):
+    async def function(tx):
+        await tx.get("n")
+        await shop.increment("n")
+        suspend(PATIENCE_SECONDS / 2)
+        tx.put("a", "")
+
+    with fails(rdb.Conflict, "conflict"):
+        await shop.transact(function)
+    assert await shop.get("a") is None
+
+
+async def test_only_a_function_that_writes_is_limited_to_a_thousand_reads(shop):
+    await shop.push("feed", *[""] * 1000)
+
+    async def count(tx, limit):
+        tx.put("count", str(len(await contents(tx, "feed", limit=limit))))
+
+    assert len(await shop.transact(contents)) == 1001
+    await shop.transact(count, 999)
+    with fails(rdb.Rejected, "too_large", "1000 comparisons"):
+        await shop.transact(count, 1000)
+
+
+async def test_no_write_is_made_after_an_exception_or_a_return(shop):
+    with pytest.raises(ZeroDivisionError):
+        await shop.transact(lambda tx: [tx.put("a", ""), 1 / 0])
+    leaked = await shop.transact(lambda tx: tx)
+    with pytest.raises(RuntimeError, match="until its function returns"):
+        leaked.put("a", "")
+
+    assert await shop.get("a") is None

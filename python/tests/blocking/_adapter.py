@@ -1,0 +1,17 @@
+"""What the generated tests need for the blocking API."""
+
+from concurrent.futures import ThreadPoolExecutor
+from time import sleep
+
+import rdb_client as rdb
+
+__all__ = ["rdb", "run", "sleep", "together"]
+
+
+def run(result):
+    return result
+
+
+def together(*functions):
+    with ThreadPoolExecutor(len(functions)) as threads:
+        return list(threads.map(lambda function: function(), functions))

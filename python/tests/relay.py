@@ -1,0 +1,149 @@
+"""A server between a client and a node, which records requests and injects faults."""
+
+import contextlib
+import http.client
+import json
+import ssl
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
+
+
+class Relay(ThreadingHTTPServer):
+    """A context manager. A fault is a function that handles an `Exchange`."""
+
+    request_queue_size = 1024
+
+    def __init__(self, cluster, certificate):
+        super().__init__(("127.0.0.1", 0), Exchange)
+        self.cluster = cluster
+        self.url = f"https://localhost:{self.server_port}"
+        self.requests = []
+        self.faults = {}
+        self.released = threading.Event()
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.tls.load_cert_chain(certificate)
+        threading.Thread(target=self.serve_forever, args=[0.01]).start()
+
+    def __exit__(self, *_):
+        self.released.set()
+        self.shutdown()
+        self.server_close()
+
+    def plan(self, text, *faults):
+        """Applies one fault to each of the next requests that contain the text."""
+        self.faults[text] = iter(faults)
+
+    def always(self, text, fault):
+        self.faults[text] = iter(lambda: fault, None)
+
+    def seen(self, text):
+        return [request for request in self.requests if text in request.text]
+
+    def finish_request(self, request, address):
+        with (
+            contextlib.suppress(OSError, http.client.HTTPException),
+            self.tls.wrap_socket(request, server_side=True) as connection,
+        ):
+            Exchange(connection, address, self)
+
+
+class Exchange(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def dispatch(self):
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        text = f"{self.command} {self.path} {self.body.decode('latin-1')}"
+        key = self.headers["Idempotency-Key"]
+        planned = [faults for part, faults in list(self.server.faults.items()) if part in text]
+        fault = next(planned[0], forward) if planned else forward
+        self.server.requests.append(
+            SimpleNamespace(text=text, key=key, port=self.client_address[1])
+        )
+        fault(self)
+
+    do_GET = do_PUT = do_POST = do_DELETE = dispatch
+
+    @contextlib.contextmanager
+    def upstream(self):
+        """Yields the node's response. The node may take its time, so that only faults fail."""
+        cluster = self.server.cluster
+        if "/locks/" not in self.path:
+            del self.headers["Rdb-Timeout-Ms"]
+        node = http.client.HTTPSConnection("localhost", cluster.port, context=cluster.tls)
+        with contextlib.closing(node):
+            node.request(self.command, self.path, self.body or None, dict(self.headers))
+            yield node.getresponse()
+
+    def begin(self, status, headers):
+        self.send_response_only(status)
+        for name, value in headers:
+            self.send_header(name, value)
+        self.end_headers()
+
+    def reply(self, status, body, content_type="application/json"):
+        self.begin(status, [("Content-Type", content_type), ("Content-Length", len(body))])
+        self.wfile.write(body)
+
+
+def forward(exchange):
+    with exchange.upstream() as response:
+        exchange.begin(response.status, response.getheaders())
+        if not response.chunked:
+            exchange.wfile.write(response.read())
+            return
+        while chunk := response.read1():
+            exchange.wfile.write(b"%x\r\n%s\r\n" % (len(chunk), chunk))
+        exchange.wfile.write(b"0\r\n\r\n")
+
+
+def lose_response(exchange):
+    with exchange.upstream():
+        exchange.close_connection = True
+
+
+def cut_response(exchange):
+    with exchange.upstream() as response:
+        exchange.begin(response.status, response.getheaders())
+        exchange.wfile.write(response.read()[:-1])
+    exchange.close_connection = True
+
+
+def hang(exchange):
+    exchange.server.released.wait()
+    exchange.close_connection = True
+
+
+def omit_results(exchange):
+    with exchange.upstream() as response:
+        outcome = json.load(response) | {"results_omitted": True}
+    del outcome["results"]
+    exchange.reply(200, json.dumps(outcome).encode())
+
+
+def problem(status, code):
+    return {"status": status, "code": code, "applied": "no", "retryable": status in (429, 503)}
+
+
+def refuse(status, code):
+    return lambda exchange: exchange.reply(status, json.dumps(problem(status, code)).encode())
+
+
+def stream(text):
+    """Starts a stream with this text, and then falls silent."""
+
+    def fault(exchange):
+        exchange.begin(200, [("Transfer-Encoding", "chunked")])
+        exchange.wfile.write(b"%x\r\n%s\r\n" % (len(text), text.encode()))
+        hang(exchange)
+
+    return fault
+
+
+def after(action, fault=forward):
+    def both(exchange):
+        action()
+        fault(exchange)
+
+    return both

@@ -1,0 +1,122 @@
+"""Cancellation, Ctrl-C and event loops, in which the two APIs differ."""
+
+import asyncio
+import signal
+import threading
+import time
+
+import pytest
+
+import rdb_client as rdb
+from cluster import PATIENCE_SECONDS
+from rdb_client import aio
+
+from .aio.support import LONG, leases, until
+from .relay import after, hang
+
+
+@pytest.fixture
+async def shop(relay, ca, name):
+    async with aio.connect(relay.url, ca=ca, timeout=PATIENCE_SECONDS) as db:
+        yield db.collection(name)
+
+
+async def hold_forever(shop):
+    async with shop.lock("a", ttl=LONG) as lock:
+        await lock.wait_lost()
+
+
+async def cancel(task):
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+
+
+async def test_a_cancelled_write_may_apply_but_its_connection_is_not_used_again(
+    shop, relay, cluster
+):
+    relay.plan("increment", after(relay.released.wait))
+    write = asyncio.create_task(shop.increment("n"))
+    await until(lambda: relay.requests)
+
+    await cancel(write)
+    relay.released.set()
+
+    await until(lambda: cluster.get(shop.name, "n"))
+    assert await shop.increment("n") == 2
+    assert relay.requests[0].port != relay.requests[-1].port
+
+
+async def test_a_second_cancellation_does_not_stop_the_revocation(shop, relay, cluster):
+    other = cluster.contend(shop.name, "a")
+    waiter = asyncio.create_task(hold_forever(shop))
+    await until(lambda: relay.seen("/locks/"))
+    loop = asyncio.get_running_loop()
+    # This attempt gets no response, so only the client's next one can revoke the lease.
+    relay.plan("DELETE", after(lambda: loop.call_soon_threadsafe(waiter.cancel), hang))
+
+    await cancel(waiter)
+
+    await until(lambda: [lease["lease"] for lease in leases(cluster, shop.name)] == [other])
+
+
+async def test_a_cancellation_waits_only_two_seconds_for_the_cluster(shop, relay, caplog):
+    holder = asyncio.create_task(hold_forever(shop))
+    await until(lambda: relay.seen("/locks/"))
+    relay.always("DELETE", hang)
+
+    await cancel(holder)
+
+    assert "ends after its TTL: no endpoint succeeded within 2 s" in caplog.text
+
+
+def test_ctrl_c_propagates_and_withdraws_a_waiter(relay, cluster, ca, name, request):
+    # A shell ignores the signal in its background jobs.
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
+    main = threading.get_ident()
+    cluster.contend(name, "a")
+    relay.plan("/locks/", after(lambda: signal.pthread_kill(main, signal.SIGINT)))
+
+    with rdb.connect(relay.url, ca=ca, timeout=PATIENCE_SECONDS) as db:
+        with pytest.raises(KeyboardInterrupt):
+            db.collection(name).lock("a", ttl=LONG).__enter__()
+        asyncio.run(until(lambda: len(leases(cluster, name)) == 1))
+
+        with db.collection(name).lock("b", ttl=LONG) as lock:
+            assert lock.key.startswith("b/")
+    assert relay.seen("/locks/")[0].port != relay.seen("/locks/")[-1].port
+
+
+async def test_a_blocked_loop_loses_its_leases(shop):
+    async with shop.lease(ttl=2) as lease:
+        time.sleep(2)
+        assert lease.lost
+
+
+async def test_a_client_belongs_to_one_loop(shop):
+    await shop.get("a")
+    with pytest.raises(RuntimeError, match="another event loop"):
+        await asyncio.to_thread(asyncio.run, shop.get("a"))
+
+
+async def test_concurrent_first_reads_share_a_snapshot(shop, relay):
+    await shop.put("a", "1")
+    relay.always('{"get":{"key":"b"', after(relay.released.wait))
+
+    async def function(tx):
+        slow = asyncio.create_task(tx.get("b"))
+        await tx.get("a")
+        await shop.put("b", "1")
+        relay.released.set()
+        return await slow
+
+    assert await shop.transact(function) is None
+
+
+def test_the_blocking_client_rejects_an_async_function(closed_port):
+    async def function(tx):
+        tx.put("a", "")
+
+    with pytest.raises(TypeError, match=r"rdb_client\.aio"):
+        rdb.connect(closed_port).collection("c").transact(function)
