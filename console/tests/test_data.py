@@ -199,6 +199,7 @@ class Browsing(ConsoleTest):
         self.page.click("Edit")
         self.page.press(Keys.DELETE, "x")
         self.page.click("Save")
+        self.page.click("Save anyway")
         self.page.gone("dialog")
         self.assertTrue(self.cluster.get("large", "json") == f"x{value[1:]}".encode())
 
@@ -282,6 +283,22 @@ class Editing(ConsoleTest):
         self.page.click("Save")
         self.page.see(".outcome", "the row no longer exists")
         self.assertIsNone(self.cluster.get("conflict", "key"))
+
+    def test_an_edit_that_breaks_json_is_saved_only_after_a_warning(self):
+        self.cluster.put("json", "object", '{"a": 1}')
+        self.edit("json", "object", "")
+        for text, cause in [("<b>1</b>", "<b>1</b>"), ('{"a": 1,}', "position 8")]:
+            self.page.fill("value", text)
+            self.page.click("Save")
+            self.page.see(".outcome", re.compile(f"(?s)no longer valid JSON.*{cause}"))
+        self.assertEqual(self.cluster.get("json", "object"), b'{"a": 1}')
+        self.page.click("Save anyway")
+        self.page.see_all("#row pre", ['{"a": 1,}'])
+
+        for key, old, new in [("valid", "[1]", "[2]"), ("number", "1", "x"), ("text", "{", "{{")]:
+            self.cluster.put("json", key, old)
+            self.edit("json", key, new)
+            self.save()
 
     def test_an_edit_keeps_the_ttl_or_the_lease(self):
         self.cluster.create("kept", "ordered")

@@ -22,13 +22,16 @@ export function parse(text) {
   return JSON.parse(text.replace(TOKEN, (token) => (isUnsafe(token) ? `"${token}"` : token)));
 }
 
-/** @param {string} text */
-export function isJson(text) {
+/**
+ * Returns why the text is not JSON, or `null` if it is.
+ * @param {string} text
+ */
+export function syntaxError(text) {
   try {
     JSON.parse(text);
-    return true;
-  } catch {
-    return false;
+    return null;
+  } catch (error) {
+    return String(Object(error).message);
   }
 }
 

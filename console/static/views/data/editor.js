@@ -14,11 +14,14 @@ import { announceWrite } from "../../lib/writes.js";
 import { bytesField } from "./bytes-field.js";
 import { WITHOUT_HISTORY } from "./history.js";
 import { lifetimeField } from "./lifetime-field.js";
-import { valueText } from "./value.js";
+import { brokenJson, valueText } from "./value.js";
 
 /** @import { Row } from "../../api/rows.js" */
 /** @import { Bytes } from "../../lib/bytes.js" */
 /** @import { Child } from "../../lib/dom.js" */
+
+/** Holds back a write until the user confirms it. The message is the cause. */
+class BrokenJson extends Error {}
 
 /**
  * @param {string} collection
@@ -79,7 +82,12 @@ export function editRow(row, draft) {
       draft &&
         h("details", { open: true }, h("summary", {}, "Your unsaved edit"), valueText(draft)),
     ],
-    prepare: async () => putRow(await edited(), lifetime.read()),
+    prepare: async (confirmed) => {
+      const next = await edited();
+      const cause = !confirmed && brokenJson(row, next.value);
+      if (cause) throw new BrokenJson(cause);
+      return putRow(next, lifetime.read());
+    },
     onSaved: () => {
       toast("Saved the row.");
       announceWrite();
@@ -122,7 +130,7 @@ function conflict(newer, startOver) {
  * @param {string} form.title
  * @param {string} form.submit
  * @param {Child} form.fields
- * @param {() => Promise<() => Promise<unknown>>} form.prepare
+ * @param {(confirmed: boolean) => Promise<() => Promise<unknown>>} form.prepare
  * @param {() => void} form.onSaved
  * @param {() => Promise<Child>} form.onMismatch
  */
@@ -131,23 +139,36 @@ function openForm({ title, submit, fields, prepare, onSaved, onMismatch }) {
   /** @type {(() => Promise<unknown>) | null} */
   let write = null;
   let touched = false;
+  let confirmed = false;
   body.addEventListener("input", () => {
     write = null;
     touched = true;
+    confirmed = false;
   });
 
   async function run() {
-    write ??= await prepare();
+    write ??= await prepare(confirmed);
     await write();
     onSaved();
   }
 
+  function saveAnyway() {
+    confirmed = true;
+    dialog.submit.focus();
+    dialog.submit.click();
+  }
+
   /** @param {unknown} error */
   function explain(error) {
+    if (error instanceof BrokenJson) {
+      const advice = [h("p", {}, `${error.message}.`), button("Save anyway", saveAnyway)];
+      return notice("warning", "Not saved: the value is no longer valid JSON", advice);
+    }
     if (!(error instanceof ApiError && error.unknown)) write = null;
     return failedWith(error, "mismatch") ? onMismatch() : writeFailure(error);
   }
 
   const action = { text: submit, run, explain };
-  return openDialog({ title, body, action, large: true, hasDraft: () => touched });
+  const dialog = openDialog({ title, body, action, large: true, hasDraft: () => touched });
+  return dialog;
 }

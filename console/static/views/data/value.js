@@ -4,7 +4,7 @@ import { button, segments } from "../../components/controls.js";
 import { toast } from "../../components/messages.js";
 import { toArray, toHex, toPlainText, toText } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
-import { indent, isJson } from "../../lib/json.js";
+import { indent, syntaxError } from "../../lib/json.js";
 import { amend, current } from "../../lib/route.js";
 
 /** @import { Row } from "../../api/rows.js" */
@@ -27,12 +27,23 @@ function formatsOf(row) {
   let formats = known.get(row);
   if (!formats) {
     const text = toText(row.value);
-    const json = text !== null && isJson(text);
+    const json = text !== null && syntaxError(text) === null;
     const plain = toPlainText(row.value) === null ? "hex" : "text";
     formats = { text, json, best: json && /^\s*[[{]/.test(text) ? "json" : plain };
     known.set(row, formats);
   }
   return formats;
+}
+
+/**
+ * Returns why an edit breaks the row's JSON object or array, or `null` if it does not.
+ * @param {Row} row
+ * @param {Bytes} edited
+ */
+export function brokenJson(row, edited) {
+  if (formatsOf(row).best !== "json") return null;
+  const text = toText(edited);
+  return text === null ? "It is not UTF-8 text" : syntaxError(text);
 }
 
 /** @param {Row} row */
