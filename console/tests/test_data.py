@@ -225,6 +225,7 @@ class Editing(ConsoleTest):
         self.page.gone("dialog")
 
     def test_a_collection_and_a_row_are_created_and_the_row_is_deleted(self):
+        self.expect_failed_requests(404)
         self.visit("data")
         self.page.click("New collection")
         self.page.fill("name", "new/one?")

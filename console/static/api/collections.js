@@ -15,6 +15,7 @@ import { failedWith, json, once, pathOf, send } from "./http.js";
  * @property {number} history_bytes
  * @property {{max_bytes: number, used_bytes: number, exceeded: boolean}} [quota]
  * @property {Integer} [revision]
+ * @property {Integer} [oldest_revision]
  */
 
 /** @param {AbortSignal} signal */

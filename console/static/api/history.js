@@ -5,9 +5,10 @@
 
 import { failedWith } from "./http.js";
 import { getRow } from "./rows.js";
-import { nextChanges } from "./watch.js";
+import { changesUntil, nextChanges } from "./watch.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
+/** @import { Description } from "./collections.js" */
 /** @import { ReadOptions, Row } from "./rows.js" */
 
 /**
@@ -24,6 +25,33 @@ const TIMES_TIMEOUT_MS = 5000;
 
 /** A page ends early once its values have this size. */
 const PAGE_BYTES = 4 * 1024 * 1024;
+
+/** A search for a deletion makes the node read this many revisions at most. */
+const SEARCH_REVISIONS = 100_000n;
+
+/** It gives up once the browser has received this much of the key's changes. */
+const SEARCH_BYTES = 32 * 1024 * 1024;
+
+/**
+ * Returns the revision just before a key's last deletion, or `null` if the search finds none.
+ * @param {string} collection
+ * @param {Bytes} key
+ * @param {Description} description
+ * @param {AbortSignal} signal
+ */
+export async function beforeDeletion(collection, key, description, signal) {
+  const oldest = BigInt(description.oldest_revision ?? 0);
+  const end = BigInt(description.revision ?? 0);
+  const cursor = String(end - oldest > SEARCH_REVISIONS ? end - SEARCH_REVISIONS : oldest);
+  let found = null;
+  let bytes = 0;
+  for await (const change of changesUntil(collection, { key, cursor }, end, signal)) {
+    bytes += change.key.length + (change.value?.length ?? 0);
+    if (bytes > SEARCH_BYTES) return null;
+    if (change.type === "delete") found = String(BigInt(change.version) - 1n);
+  }
+  return found;
+}
 
 /**
  * Reads a page of versions, from the one that `options` selects back toward the row's creation.

@@ -2,11 +2,21 @@
 // send a token.
 
 import { fromJson } from "../lib/bytes.js";
+import { parse } from "../lib/json.js";
 import { ApiError, connected, pathOf, send } from "./http.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
+/** @import { Integer } from "../lib/json.js" */
 
-/** @typedef {{key: string, encoding: string, version: number, time_ms?: number}} Change */
+/**
+ * @typedef {object} Change
+ * @property {"put" | "delete"} type
+ * @property {string} key
+ * @property {string} [value]
+ * @property {string} encoding
+ * @property {Integer} version
+ * @property {number} [time_ms]
+ */
 
 /**
  * @typedef {object} Message
@@ -62,6 +72,22 @@ export async function nextChanges(collection, start, signal) {
 }
 
 /**
+ * Yields the changes of a key after a revision, at least up to the revision `end`.
+ * @param {string} collection
+ * @param {{key: Bytes, cursor: string}} start
+ * @param {bigint} end
+ * @param {AbortSignal} signal
+ */
+export async function* changesUntil(collection, start, end, signal) {
+  for await (const message of messages(collection, start, signal)) {
+    if (message.error) throw ApiError.of(message.error);
+    yield* message.events;
+    if (BigInt(message.cursor) >= end) return;
+  }
+  throw new ApiError("unreachable", "the watch ended early", { retryable: true });
+}
+
+/**
  * @param {string} collection
  * @param {{prefix?: Bytes, key?: Bytes, cursor: string, times?: string}} range
  * @param {AbortSignal} signal
@@ -88,7 +114,7 @@ async function* messages(collection, range, signal) {
       const lines = value.split("\n");
       lines[0] = partial + lines[0];
       partial = lines.pop() ?? "";
-      for (const line of lines.filter(Boolean)) yield JSON.parse(line);
+      for (const line of lines.filter(Boolean)) yield/** @type {Message} */ (parse(line));
     }
   } finally {
     clearTimeout(timer);

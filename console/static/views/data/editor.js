@@ -25,11 +25,11 @@ class BrokenJson extends Error {}
 
 /**
  * @param {string} collection
- * @param {Bytes} folder The start of the key.
+ * @param {Bytes} start The key, or its start.
  */
-export function createRow(collection, folder) {
+export function createRow(collection, start) {
   const input = h("input", { name: "key", required: true, autocomplete: "off", autofocus: true });
-  const key = bytesField("Key", folder, input);
+  const key = bytesField("Key", start, input);
   const value = bytesField("Value", "", h("textarea", { name: "value", rows: 12 }));
   const lifetime = lifetimeField(null);
   /** @type {Bytes} */
@@ -50,6 +50,36 @@ export function createRow(collection, folder) {
     onMismatch: async () => {
       const advice = h("p", {}, "Nothing was changed. Choose another key, or edit that row.");
       return notice("warning", "A row with this key exists", advice);
+    },
+  });
+}
+
+/**
+ * Creates a deleted row again, unless its key exists by then.
+ * @param {Row} row A version from before the deletion.
+ */
+export function restoreRow({ collection, key, value, version, lease }) {
+  const risk = "If it belonged to a lock, restoring it can block that lock until you delete it.";
+  const lifetime = lifetimeField(null);
+  openForm({
+    title: "Restore this row?",
+    submit: "Restore",
+    fields: [
+      h("p", {}, keyName(key), ` gets the value of version ${version} back.`),
+      h("p", "muted", "A former TTL or lease is not restored."),
+      lease && notice("warning", "This row had a lease", h("p", {}, risk)),
+      lifetime.element,
+    ],
+    prepare: async () => putRow({ collection, key, value }, lifetime.read()),
+    onSaved: () => {
+      toast("Restored the row.");
+      amend(WITHOUT_HISTORY);
+      announceWrite();
+    },
+    onMismatch: async () => {
+      announceWrite();
+      const advice = h("p", {}, "It was created again in the meantime, and keeps its value.");
+      return notice("warning", "Not restored: the row exists", advice);
     },
   });
 }

@@ -15,12 +15,14 @@ import { duration, size } from "../../lib/format.js";
 import { latestOnly, poll } from "../../lib/poll.js";
 import { amend, current, link, linkWith, onParameters } from "../../lib/route.js";
 import { announceWrite } from "../../lib/writes.js";
-import { editRow } from "./editor.js";
+import { createRow, editRow, restoreRow } from "./editor.js";
 import { WITHOUT_HISTORY } from "./history.js";
 import { offerStaleRead } from "./keys.js";
+import { findLastValue } from "./last-value.js";
 import { valueView } from "./value.js";
 
 /** @import { Row } from "../../api/rows.js" */
+/** @import { Bytes } from "../../lib/bytes.js" */
 /** @import { Context } from "../../lib/route.js" */
 
 const COUNTDOWN_MS = 1000;
@@ -41,11 +43,17 @@ export function rowPane({ collection, signal }) {
     }
     const row = resource(element, {
       signal: rowSignal,
-      load: () => getRow(collection, key, { signal: rowSignal, stale: Boolean(stale), revision }),
+      load: async () => {
+        const options = { signal: rowSignal, stale: Boolean(stale) };
+        const found = await getRow(collection, key, { ...options, revision });
+        const isDeleted = found && revision && !(await getRow(collection, key, options));
+        return { found, isDeleted };
+      },
       offer: (error) => [offerStaleRead(error), revision && currentLink(), backLink()],
-      render: (found) => [
+      render: ({ found, isDeleted }) => [
         h("header", {}, backLink(), h("h2", {}, keyName(key)), actions(found, revision)),
-        found ? details(found, revision) : missing(revision),
+        found && isDeleted && offerRestore(found),
+        found ? details(found, revision) : missing(collection, key, revision),
       ],
     });
     shown = { id, ...row };
@@ -74,12 +82,24 @@ function currentLink() {
   return h("a", { class: "button", href: linkWith({ revision: false }) }, "Show current");
 }
 
-/** @param {string} revision */
-function missing(revision) {
-  const reason = revision
-    ? `It did not exist at revision ${revision}.`
-    : "It may have been deleted.";
-  return emptyState("There is no such row", reason);
+/**
+ * @param {string} collection
+ * @param {Bytes} key
+ * @param {string} revision
+ */
+function missing(collection, key, revision) {
+  const title = "There is no such row";
+  if (revision) return emptyState(title, `It did not exist at revision ${revision}.`);
+  const find = button("Find the last value", () => findLastValue(collection, key));
+  const create = button("Create this row", () => createRow(collection, key));
+  return emptyState(title, "It may have been deleted.", h("span", "actions", find, create));
+}
+
+/** @param {Row} row */
+function offerRestore(row) {
+  const restore = button("Restore", () => restoreRow(row), { kind: "primary" });
+  const offer = notice("info", "This row has since been deleted", restore);
+  return h("div", { class: "deleted", "data-key": "deleted" }, offer);
 }
 
 /**
@@ -139,7 +159,7 @@ function askToDelete(row) {
       row.version,
       " of ",
       keyName(row.key),
-      " will be deleted for good.",
+      row.created ? " will be deleted." : " will be deleted for good.",
     ),
     action: {
       text: "Delete",
@@ -147,7 +167,8 @@ function askToDelete(row) {
       run: async () => {
         await write();
         toast("Deleted the row.");
-        amend({ key: false, ...WITHOUT_HISTORY });
+        // A row of an ordered collection stays selected, because it can be restored.
+        amend({ key: row.created !== null && row.key, ...WITHOUT_HISTORY });
         announceWrite();
       },
       explain: (error) => {
