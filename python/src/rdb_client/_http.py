@@ -69,7 +69,7 @@ class AttemptFailed(Exception):
     @classmethod
     def from_exception(cls, error: BaseException, was_sent: bool) -> Self:
         """Describes an error of the HTTP library by its innermost cause."""
-        while not isinstance(error, ssl.SSLError | TimeoutError) and error.__cause__:
+        while isinstance(error.__cause__, OSError):
             error = error.__cause__
 
         if isinstance(error, ssl.SSLCertVerificationError):
