@@ -6,8 +6,9 @@ import time
 
 import pytest
 
-from cluster import Cluster
+from cluster import PATIENCE_SECONDS, Cluster
 from proxy import certificate, proxy
+from rdb_client import _retries
 
 from .relay import Relay
 
@@ -18,6 +19,14 @@ def isolated(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     for variable in [variable for variable in os.environ if variable.startswith("RDBCTL_")]:
         monkeypatch.delenv(variable)
+
+
+@pytest.fixture(autouse=True)
+def patient(request, monkeypatch):
+    """Keeps a busy machine from adding retries and failed cleanups to those that a test plans."""
+    if not request.node.get_closest_marker("real_timeouts"):
+        monkeypatch.setattr(_retries, "FIRST_ATTEMPT_SECONDS", PATIENCE_SECONDS)
+        monkeypatch.setattr(_retries, "CLEANUP_SECONDS", PATIENCE_SECONDS)
 
 
 @pytest.fixture(scope="session")

@@ -9,7 +9,10 @@ import signal
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+import pytest
 
 import rdb_client as rdb
 from cluster import PATIENCE_SECONDS, Cluster, until
@@ -55,6 +58,12 @@ def find_leader(cluster):
     return [node["name"] for node in cluster.nodes].index(until("a leader", reported))
 
 
+def watch_completions(bank):
+    """Returns the distinct keys among as many events as there are jobs."""
+    with bank.watch("done/") as watch:
+        return set(itertools.islice((event.key for batch in watch for event in batch.events), JOBS))
+
+
 def wait_for_jobs(bank, count):
     """Checks the sum of the accounts until this many jobs are done."""
 
@@ -67,6 +76,7 @@ def wait_for_jobs(bank, count):
         time.sleep(0.1)
 
 
+@pytest.mark.real_timeouts
 def test_transfers_keep_their_sum_and_each_job_completes_once():
     generator = random.Random(1)
     jobs = [[*generator.sample(ACCOUNTS, 2), generator.randrange(1, 100)] for _ in range(JOBS)]
@@ -78,10 +88,11 @@ def test_transfers_keep_their_sum_and_each_job_completes_once():
     with Cluster(3) as cluster, proxy(cluster) as proxy_url, contextlib.ExitStack() as cleanup:
         ca = cluster.certs / "ca.crt"
         nodes = ",".join(map(cluster.url, range(3)))
+        threads = cleanup.enter_context(ThreadPoolExecutor())
         db = cleanup.enter_context(rdb.connect(nodes, ca=ca, timeout=PATIENCE_SECONDS))
         bank = db.collection("bank")
         bank.transact(lambda tx: [tx.put(account, "0") for account in ACCOUNTS])
-        watch = cleanup.enter_context(bank.watch("done/"))
+        watched = threads.submit(watch_completions, bank)
         workers = Workers(cleanup, ca, [nodes, proxy_url])
 
         share = JOBS // ROUNDS
@@ -104,5 +115,4 @@ def test_transfers_keep_their_sum_and_each_job_completes_once():
         assert [row.value for row in bank.scan("done/")] == [b"1"] * JOBS
         assert [row.key for row in bank.scan("jobs")] == ["jobs"]
         assert int(bank.get("deliveries").value) > JOBS, "no fault has interrupted a job"
-        watched = itertools.islice((event.key for batch in watch for event in batch.events), JOBS)
-        assert len(set(watched)) == JOBS
+        assert len(watched.result(PATIENCE_SECONDS)) == JOBS

@@ -12,7 +12,7 @@ from cluster import PATIENCE_SECONDS
 from rdb_client import aio
 
 from .aio.support import LONG, leases, until
-from .relay import after, hang
+from .relay import after, hang, refuse
 
 
 @pytest.fixture
@@ -52,14 +52,17 @@ async def test_a_second_cancellation_does_not_stop_the_revocation(shop, relay, c
     waiter = asyncio.create_task(hold_forever(shop))
     await until(lambda: relay.seen("/locks/"))
     loop = asyncio.get_running_loop()
-    # This attempt gets no response, so only the client's next one can revoke the lease.
-    relay.plan("DELETE", after(lambda: loop.call_soon_threadsafe(waiter.cancel), hang))
+    # This attempt fails, so only the client's next one can revoke the lease.
+    relay.plan(
+        "DELETE", after(lambda: loop.call_soon_threadsafe(waiter.cancel), refuse(503, "no_leader"))
+    )
 
     await cancel(waiter)
 
     await until(lambda: [lease["lease"] for lease in leases(cluster, shop.name)] == [other])
 
 
+@pytest.mark.real_timeouts
 async def test_a_cancellation_waits_only_two_seconds_for_the_cluster(shop, relay, caplog):
     holder = asyncio.create_task(hold_forever(shop))
     await until(lambda: relay.seen("/locks/"))

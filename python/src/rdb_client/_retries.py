@@ -18,6 +18,9 @@ ATTEMPT_GROWTH = 1.5
 # A shorter attempt would mostly turn "not applied" into "unknown".
 ATTEMPT_SECONDS_MIN = 0.25
 
+# How long a cleanup may delay a cancellation, or the end of a block or a client.
+CLEANUP_SECONDS = 2.0
+
 # The node gives up before the client does, so that it can say whether the write was applied.
 NODE_SHARE = 0.8
 

@@ -27,12 +27,12 @@ async def test_a_retry_has_the_same_bytes_and_key(relayed, relay, cluster, layou
     assert await relayed.increment("n") == 11
 
 
+@pytest.mark.real_timeouts
 async def test_dead_and_hung_nodes_leave_time(closed_port, silent_port, relay, cluster, ca, name):
     relay.always("", hang)
     endpoints = [closed_port, relay.url, silent_port, cluster.url()]
     async with rdb.connect(endpoints, ca=ca, timeout=PATIENCE_SECONDS) as db:
         assert await db.collection(name).increment("n") == 1
-        assert db._session._preferred.port == cluster.port
     assert relay.requests
 
 

@@ -4,7 +4,7 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from .. import _clock
+from .. import _clock, _retries
 from .._arguments import as_seconds, as_wait, milliseconds
 from .._clock import Deadline
 from .._errors import Error, LeaseLost, Unavailable
@@ -13,7 +13,6 @@ from .._rows import Json
 from .._waiting import log
 from ._adapter import Event, shield, spawn
 from ._routes import Routes
-from ._session import CLEANUP_SECONDS
 
 TTL_MIN = 2
 
@@ -120,13 +119,16 @@ class Lease:
 @asynccontextmanager
 async def hold(routes: Routes, ttl: float) -> AsyncIterator[Lease]:
     lease = await _grant(routes, as_ttl(ttl))
-    timeout = CLEANUP_SECONDS
+    timeout = min(routes.session.settings.timeout, lease.ttl)
     try:
         routes.session.resources.leases.add(lease)
         spawn(lease._keep_alive)
         yield lease
-        # Without an exception, it is worth outlasting a failover.
-        timeout = min(routes.session.settings.timeout, lease.ttl)
+    except BaseException as error:
+        # A cancellation or Ctrl-C does not wait for a failover.
+        if not isinstance(error, Exception):
+            timeout = _retries.CLEANUP_SECONDS
+        raise
     finally:
         await shield(lambda: lease._revoke(timeout))
 

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
+from .. import _retries
 from .._arguments import as_text
 from .._errors import Unavailable
 from .._http import Request, target
@@ -12,7 +13,6 @@ from . import _lease
 from ._adapter import sleep
 from ._lease import Lease
 from ._routes import Routes
-from ._session import CLEANUP_SECONDS
 
 # The longest attempt of a request that waits. A node responds after about half of it.
 POLL_SECONDS = 6.0
@@ -68,7 +68,7 @@ async def hold(
         lock._check()
         # If the cluster does not respond, the lease's time was enough for the block.
         with suppress(Unavailable):
-            await lease._verify_fence(CLEANUP_SECONDS)
+            await lease._verify_fence(_retries.CLEANUP_SECONDS)
             lock._check()
 
 

@@ -5,17 +5,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
+from .. import _retries
 from .._clock import Deadline
 from .._errors import Rejected
 from .._http import Attempt, AttemptFailed, Request, Response
-from .._retries import Retries
 from .._settings import Endpoint, Settings
 from ._adapter import Body, Returned, Transport, resolve, sleep
 
 T = TypeVar("T")
-
-# How long a cleanup may delay an exception, a cancellation or the end of a client.
-CLEANUP_SECONDS = 2.0
 
 
 class Revocable(Protocol):
@@ -56,7 +53,7 @@ class Session:
 
     async def retry(self, request: Request, run: Callable[[Attempt], Returned[T]]) -> T:
         """Runs attempts until one does not raise `AttemptFailed`, or the call fails."""
-        retries = Retries(request, self.settings)
+        retries = _retries.Retries(request, self.settings)
         endpoint = self._preferred
         while not self.is_closed:
             try:
@@ -82,7 +79,7 @@ class Session:
         deadline = Deadline(self.settings.timeout)
         try:
             for lease in list(resources.leases):
-                await lease._revoke(min(deadline.remaining, CLEANUP_SECONDS))
+                await lease._revoke(min(deadline.remaining, _retries.CLEANUP_SECONDS))
         finally:
             self.is_closed = True
             for stream in list(resources.streams):
