@@ -47,6 +47,31 @@ async def test_a_cancelled_write_may_apply_but_its_connection_is_not_used_again(
     assert relay.requests[0].port != relay.requests[-1].port
 
 
+async def test_a_cancellation_moves_later_calls_off_a_hung_node(relay, cluster, ca, name):
+    relay.always("", hang)
+    async with aio.connect([relay.url, cluster.url()], ca=ca, timeout=PATIENCE_SECONDS) as db:
+        read = asyncio.create_task(db.collection(name).get("a"))
+        await until(lambda: relay.requests)
+        await cancel(read)
+
+        await db.collection(name).get("b")
+    assert len(relay.requests) == 1
+
+
+async def test_calls_that_wait_for_their_turn_delay_no_renewal(shop, relay, suspend):
+    relay.always("/kv/", hang)
+    async with shop.lease(ttl=LONG):
+        reads = [asyncio.create_task(shop.get("a")) for _ in range(200)]
+        await until(lambda: len(relay.seen("/kv/")) >= 64)
+        suspend(LONG / 3)
+        await until(lambda: relay.seen("/renew"))
+
+        assert len(relay.seen("/kv/")) < 200
+        for read in reads:
+            read.cancel()
+        await asyncio.gather(*reads, return_exceptions=True)
+
+
 async def test_a_second_cancellation_does_not_stop_the_revocation(shop, relay, cluster):
     other = cluster.contend(shop.name, "a")
     waiter = asyncio.create_task(hold_forever(shop))

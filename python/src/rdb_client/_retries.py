@@ -35,18 +35,18 @@ class Retries:
 
         timeout = settings.timeout if request.timeout is None else request.timeout
         self._timeout = min(timeout, CALL_SECONDS_MAX)
-        self._deadline = Deadline(self._timeout)
+        self.deadline = Deadline(self._timeout)
         first = min(request.first_attempt_timeout or FIRST_ATTEMPT_SECONDS, timeout / 3)
         self._attempt_timeout = max(first, ATTEMPT_SECONDS_MIN)
-        self._node_deadline = self._deadline
+        self._node_deadline = self.deadline
 
         self._failed_attempts = 0
         self._failures: dict[Endpoint, AttemptFailed] = {}
         self._may_have_applied = False
 
     def begin(self, endpoint: Endpoint) -> Attempt:
-        """Returns the next attempt. The deadline may have passed if the process was suspended."""
-        timeout = min(self._attempt_timeout, self._deadline.remaining)
+        """Returns the next attempt. The deadline may have passed while the call was waiting."""
+        timeout = min(self._attempt_timeout, self.deadline.remaining)
         if timeout == 0:
             raise self._timed_out()
 
@@ -67,7 +67,7 @@ class Retries:
         if sum(last.code == "tls" for last in self._failures.values()) == self._endpoints:
             raise self.final(AuthError("tls", self._describe_failures()))
 
-        spare = self._deadline.remaining - min(ATTEMPT_SECONDS_MIN, self._timeout / 4)
+        spare = self.deadline.remaining - min(ATTEMPT_SECONDS_MIN, self._timeout / 4)
         if spare <= 0:
             raise self._timed_out()
         return min(self._backoff(failure), spare)
@@ -90,7 +90,8 @@ class Retries:
     def _timed_out(self) -> Error:
         # A node's response says more than a failed connection.
         telling = max(self._failures.values(), key=lambda failure: failure.status, default=None)
-        message = f"no endpoint succeeded within {self._timeout:.3g} s: {self._describe_failures()}"
+        cause = self._describe_failures() or "the client was busy with other calls"
+        message = f"no endpoint succeeded within {self._timeout:.3g} s: {cause}"
         return self.final(Unavailable(telling.code if telling else "timeout", message))
 
     def _describe_failures(self) -> str:

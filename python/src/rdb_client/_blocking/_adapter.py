@@ -11,7 +11,7 @@ import ssl
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from threading import Event
 from time import sleep
 from typing import Annotated, TypeAlias, TypeVar
@@ -105,6 +105,10 @@ class Transport:
         self._tls = tls
         self._idle: dict[tuple[Endpoint, Lane], deque[HTTPSConnection]] = defaultdict(deque)
         self._is_closed = False
+
+    def turn(self, lane: Lane, deadline: Deadline) -> nullcontext[None]:
+        """Does not wait, because the application's threads limit the number of calls."""
+        return nullcontext()
 
     def send(self, attempt: Attempt) -> Response:
         deadline = Deadline(attempt.timeout)

@@ -2,13 +2,15 @@
 
 import asyncio
 import inspect
-import math
 import ssl
 from asyncio import sleep
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from types import SimpleNamespace
 from typing import Any, TypeAlias, TypeVar, cast
 
+from .._clock import Deadline
 from .._http import Attempt, AttemptFailed, Lane, Response
 
 try:
@@ -22,11 +24,8 @@ __all__ = ["Body", "Event", "Returned", "Transport", "resolve", "shield", "sleep
 T = TypeVar("T")
 Returned: TypeAlias = Awaitable[T] | T
 
-# Further calls wait for a connection. A watch or a wait for a lock always gets its own.
-CONNECTIONS_MAX = 100
-
-# Connecting times out before the attempt does, which shows that nothing was sent.
-CONNECT_SHARE = 0.8
+# Further calls or renewals wait for their turn. Watches and waits for locks have no limit.
+ATTEMPTS_MAX = 64
 
 # The loop has only weak references to its tasks.
 _tasks: set[asyncio.Task[Any]] = set()
@@ -90,58 +89,83 @@ class Transport:
         self._tls = tls
         self._loop = asyncio.get_running_loop()
         self._pools: dict[Lane, aiohttp.ClientSession] = {}
+        self._turns: dict[Lane, asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(ATTEMPTS_MAX)
+        )
+
+    @asynccontextmanager
+    async def turn(self, lane: Lane, deadline: Deadline) -> AsyncIterator[None]:
+        """Waits until the lane has room for another attempt, or the deadline has passed."""
+        if asyncio.get_running_loop() is not self._loop:
+            raise RuntimeError("this client belongs to another event loop; connect in each loop")
+
+        has_turn = False
+        while lane != "waits" and not has_turn and not deadline.has_passed:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(deadline.remaining):
+                    has_turn = await self._turns[lane].acquire()
+        try:
+            yield
+        finally:
+            if has_turn:
+                self._turns[lane].release()
 
     async def send(self, attempt: Attempt) -> Response:
-        with _translated_errors():
-            async with asyncio.timeout(attempt.timeout):
-                return await _read_whole(await self._request(attempt))
+        async with self._exchange(attempt) as response:
+            return await _read_whole(response)
 
     async def open(self, attempt: Attempt) -> Body:
-        with _translated_errors():
-            async with asyncio.timeout(attempt.timeout):
-                response = await self._request(attempt)
-                if response.status != 200:
-                    raise AttemptFailed.from_response(await _read_whole(response))
-        return Body(response)
+        async with self._exchange(attempt) as response:
+            if response.status != 200:
+                raise AttemptFailed.from_response(await _read_whole(response))
+            return Body(response)
 
     async def close(self) -> None:
         while self._pools:
             _, pool = self._pools.popitem()
             await pool.close()
 
-    async def _request(self, attempt: Attempt) -> aiohttp.ClientResponse:
+    @asynccontextmanager
+    async def _exchange(self, attempt: Attempt) -> AsyncIterator[aiohttp.ClientResponse]:
         request = attempt.request
-        connect_timeout = CONNECT_SHARE * attempt.timeout
-        return await self._pool(request.lane).request(
-            request.method,
-            URL(f"{attempt.endpoint}{request.target}", encoded=True),
-            data=request.body,
-            headers=attempt.headers,
-            allow_redirects=False,
-            timeout=aiohttp.ClientTimeout(connect=connect_timeout, ceil_threshold=math.inf),
-        )
+        progress = {"was_sent": False}
+
+        async def send_once(
+            outgoing: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+        ) -> aiohttp.ClientResponse:
+            # After its own errors, aiohttp would repeat a PUT, and so hide an unknown outcome.
+            with _translated_errors(progress):
+                return await send(outgoing)
+
+        with _translated_errors(progress):
+            async with asyncio.timeout(attempt.timeout):
+                yield await self._pool(request.lane).request(
+                    request.method,
+                    URL(f"{attempt.endpoint}{request.target}", encoded=True),
+                    data=request.body,
+                    headers=attempt.headers,
+                    allow_redirects=False,
+                    middlewares=[send_once],
+                    trace_request_ctx=progress,
+                )
 
     def _pool(self, lane: Lane) -> aiohttp.ClientSession:
-        if asyncio.get_running_loop() is not self._loop:
-            raise RuntimeError("this client belongs to another event loop; connect in each loop")
-
         if lane not in self._pools:
-            limit = 0 if lane == "waits" else CONNECTIONS_MAX
+            tracing = aiohttp.TraceConfig()
+            tracing.on_connection_create_end.append(_record_connection)
+            tracing.on_connection_reuseconn.append(_record_connection)
             self._pools[lane] = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._tls, limit=0, limit_per_host=limit),
+                connector=aiohttp.TCPConnector(ssl=self._tls, limit=0),
                 cookie_jar=aiohttp.DummyCookieJar(),
-                middlewares=[_send_once],
                 skip_auto_headers=["Accept-Encoding"],
+                timeout=aiohttp.ClientTimeout(total=None),
+                trace_configs=[tracing],
             )
         return self._pools[lane]
 
 
-async def _send_once(
-    request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
-) -> aiohttp.ClientResponse:
-    """Keeps aiohttp from repeating a PUT or a DELETE, which would hide an unknown outcome."""
-    with _translated_errors():
-        return await send(request)
+async def _record_connection(pool: object, trace: SimpleNamespace, event: object) -> None:
+    trace.trace_request_ctx["was_sent"] = True
 
 
 async def _read_whole(response: aiohttp.ClientResponse) -> Response:
@@ -150,10 +174,8 @@ async def _read_whole(response: aiohttp.ClientResponse) -> Response:
 
 
 @contextmanager
-def _translated_errors() -> Iterator[None]:
+def _translated_errors(progress: dict[str, bool]) -> Iterator[None]:
     try:
         yield
-    except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-        raise AttemptFailed.from_exception(error, was_sent=False) from error
     except (aiohttp.ClientError, OSError) as error:
-        raise AttemptFailed.from_exception(error, was_sent=True) from error
+        raise AttemptFailed.from_exception(error, progress["was_sent"]) from error

@@ -54,16 +54,23 @@ class Session:
     async def retry(self, request: Request, run: Callable[[Attempt], Returned[T]]) -> T:
         """Runs attempts until one does not raise `AttemptFailed`, or the call fails."""
         retries = _retries.Retries(request, self.settings)
-        endpoint = self._preferred
+        following = None
         while not self.is_closed:
-            try:
-                return await resolve(run(retries.begin(endpoint)))
-            except AttemptFailed as error:
-                failure = error
+            # The wait for a turn is not the node's fault, so it is no part of the attempt.
+            async with self.resources.transport.turn(request.lane, retries.deadline):
+                endpoint = following or self._preferred
+                attempt = retries.begin(endpoint)
+                try:
+                    return await resolve(run(attempt))
+                except AttemptFailed as error:
+                    failure = error
+                except BaseException:
+                    # Callers with a short deadline of their own would never leave a hung node.
+                    self.avoid(endpoint)
+                    raise
 
             following = self.avoid(endpoint) if failure.is_temporary else endpoint
             await sleep(retries.pause_after(endpoint, failure))
-            endpoint = following
         raise retries.final(Rejected("closed", "the client is closed"))
 
     def avoid(self, endpoint: Endpoint) -> Endpoint:
