@@ -84,6 +84,27 @@ async def test_a_lock_is_not_reentrant_and_a_waiter_withdraws(shop, wait):
         assert await shop.count("a/") == 1
 
 
+async def test_closing_a_client_withdraws_all_its_waiters(db, shop, cluster):
+    holders = []
+
+    def contenders():
+        return cluster.json("GET", f"/v1/kv/{shop.name}", count="true")["count"]
+
+    async def contend():
+        with pytest.raises(rdb.Error, match="closed"):
+            async with shop.lock("a", ttl=LONG) as lock:
+                holders.append(lock)
+                await lock.wait_lost()
+
+    async def close():
+        await until(lambda: holders and contenders() == 8)
+        await db.close()
+
+    await together(*[contend] * 8, close)
+
+    assert (len(holders), contenders()) == (1, 0)
+
+
 async def test_a_waiter_outlasts_an_outage_and_leaves_no_row(relayed, relay, suspend):
     outage = after(lambda: suspend(PATIENCE_SECONDS), lose_response)
     relay.plan("/locks/", outage, refuse(404, "no_such_lease"))

@@ -16,6 +16,8 @@ T = TypeVar("T")
 
 
 class Revocable(Protocol):
+    def _lose(self, cause: str) -> None: ...
+
     async def _revoke(self, timeout: float) -> None: ...
 
 
@@ -34,6 +36,7 @@ class Session:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.is_closed = False
+        self._has_disconnected = False
         self.hashed_collections: set[str] = set()
         self._preferred = settings.endpoints[0]
         # A forked child leaves the entry of its parent alone, which still uses those connections.
@@ -55,9 +58,13 @@ class Session:
         """Runs attempts until one does not raise `AttemptFailed`, or the call fails."""
         retries = _retries.Retries(request, self.settings)
         following = None
-        while not self.is_closed:
+        while True:
             # The wait for a turn is not the node's fault, so it is no part of the attempt.
             async with self.resources.transport.turn(request.lane, retries.deadline):
+                # A closing client still revokes its leases.
+                if self._has_disconnected or (self.is_closed and request.lane != "renewals"):
+                    raise retries.final(Rejected("closed", "the client is closed"))
+
                 endpoint = following or self._preferred
                 attempt = retries.begin(endpoint)
                 try:
@@ -71,7 +78,6 @@ class Session:
 
             following = self.avoid(endpoint) if failure.is_temporary else endpoint
             await sleep(retries.pause_after(endpoint, failure))
-        raise retries.final(Rejected("closed", "the client is closed"))
 
     def avoid(self, endpoint: Endpoint) -> Endpoint:
         """Returns the next endpoint, at which new calls start if they would have started here."""
@@ -82,13 +88,19 @@ class Session:
         return following
 
     async def close(self) -> None:
+        # This comes first, or a waiter would get the lock that a revocation frees, or a new lease.
+        self.is_closed = True
         resources = self.resources
+        leases = list(resources.leases)
+        for lease in leases:
+            lease._lose("the client is closed")
+
         deadline = Deadline(self.settings.timeout)
         try:
-            for lease in list(resources.leases):
+            for lease in leases:
                 await lease._revoke(min(deadline.remaining, _retries.CLEANUP_SECONDS))
         finally:
-            self.is_closed = True
+            self._has_disconnected = True
             for stream in list(resources.streams):
                 stream.close()
             await resources.transport.close()
