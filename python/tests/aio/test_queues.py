@@ -43,6 +43,16 @@ async def test_a_worker_that_lost_its_claim_completes_nothing(shop, cluster):
                 await job.complete()
 
 
+async def test_an_imported_claim_does_not_strand_its_job(db, shop, cluster):
+    await shop.queue("mail").put("a")
+    copy = db.collection(f"{shop.name}-2")
+    async with shop.queue("mail").take(ttl=LONG):
+        rows = cluster.rdbctl("export", shop.name)
+    cluster.rdbctl("import", "--into", copy.name, "--layout=ordered", stdin=rows)
+
+    assert await complete_one(copy.queue("mail")) == (b"a", 2)
+
+
 async def test_a_take_passes_over_claimed_jobs_and_other_rows(shop):
     mail = shop.queue("mail")
     await mail.put(*map(str, range(40)))

@@ -24,6 +24,9 @@ from ._watch import MISSING_POLL_SECONDS, Watch
 
 T = TypeVar("T")
 
+# The longest key, less `.attempts/ID`.
+NAME_BYTES_MAX = 1506
+
 # The jobs that one transaction tries to claim, which is as deep as transactions nest.
 CANDIDATES_MAX = 8
 
@@ -47,8 +50,11 @@ class Job(Lock):
         self.value = row.value
         self.attempts = attempts
         self._keys = keys
-        # If the queue is cleared, a new job can get the same number.
-        lease._fence.append(encode(key=keys.job) | {"created": row.created})
+        # A claim may have replaced an imported one. A cleared queue gives out its numbers again.
+        lease._fence = [
+            encode(key=keys.claim) | {"version": token},
+            encode(key=keys.job) | {"created": row.created},
+        ]
 
     @overload
     async def complete(self, fn: None = None) -> None: ...
@@ -80,6 +86,8 @@ class Queue:
     """Delivers each job to one worker at a time, oldest first, until one completes it."""
 
     def __init__(self, routes: Routes, name: bytes) -> None:
+        if len(name) > NAME_BYTES_MAX:
+            raise ValueError(f"the name of a queue has at most {NAME_BYTES_MAX} bytes")
         self._routes = routes
         self._name = name
         self._claims = name + b".claims"
@@ -145,7 +153,9 @@ class Queue:
             reads.append({"range": keys.as_json() | {"limit": limit, "keys_only": True}})
         (jobs, claims), revision = await self._routes.read(reads)
 
-        claimed = {entry_number(self._claims, decode(row, "key")) for row in claims["rows"]}
+        # An import drops leases, so such a claim would never end.
+        live = [row for row in claims["rows"] if "lease" in row]
+        claimed = {entry_number(self._claims, decode(row, "key")) for row in live}
         numbers = [entry_number(self._name, decode(row, "key")) for row in jobs["rows"]]
         free = [number for number in numbers if number and number not in claimed]
         rest = successor(decode(jobs["rows"][-1], "key")) if jobs["more"] else None
@@ -182,7 +192,6 @@ class Queue:
                 while batch := await watch.poll(deadline.remaining):
                     if self._frees_job(batch) or deadline.has_passed:
                         return
-                deadline.check()
 
     def _frees_job(self, batch: Batch) -> bool:
         def numbers(counter: bytes, kind: str) -> set[int]:
@@ -200,7 +209,7 @@ class Queue:
 def _claim_txn(candidates: list[JobKeys], lease: Lease) -> Json:
     keys, *others = candidates
     exists = encode(key=keys.job) | {"created": 0, "op": ">"}
-    is_unclaimed = encode(key=keys.claim) | {"created": 0}
+    is_unclaimed = encode(key=keys.claim) | {"lease": None}
     claim = [
         {"put": encode(key=keys.claim, value=b"") | {"lease": lease.id}},
         {"increment": encode(key=keys.attempts)},
