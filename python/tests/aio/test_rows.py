@@ -123,6 +123,7 @@ async def test_a_wrong_argument_is_named_before_anything_is_sent(relayed, relay)
         (lambda: relayed.update("a"), ValueError, "needs a value"),
         (lambda: relayed.transact(lambda tx: tx.require("a", "<", "9")), TypeError, "an int"),
         (lambda: relayed.transact(lambda tx: tx.require("a", "=>", 9)), ValueError, "op must"),
+        (lambda: relayed.transact(lambda tx: tx.scan()), TypeError, "generator"),
         (lambda: relayed.lease(ttl=1).__aenter__(), ValueError, "at least 2 seconds"),
         (lambda: relayed.lock("a", wait=-1).__aenter__(), ValueError, "wait must"),
         (lambda: anext(relayed.watch()), RuntimeError, "with block"),

@@ -153,9 +153,15 @@ class Transport:
 
             connection.timeout = _time_left(deadline)
             was_sent = True
-            connection.request(
-                request.method, request.target, request.body, attempt.headers, preload_content=False
-            )
+            # A node that has closed the connection may have said why, as in a TLS alert.
+            with suppress(ConnectionError, ssl.SSLEOFError):
+                connection.request(
+                    request.method,
+                    request.target,
+                    request.body,
+                    attempt.headers,
+                    preload_content=False,
+                )
             connection.timeout = _time_left(deadline)
             yield connection, tls_socket, connection.getresponse()
         except BaseException as error:

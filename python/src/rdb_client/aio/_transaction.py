@@ -4,6 +4,7 @@ A function reads one snapshot and buffers its writes. The commit checks that all
 unchanged, so the function appears to run at that instant.
 """
 
+import inspect
 import operator
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
@@ -266,6 +267,8 @@ async def run(
         tx = Transaction(routes)
         try:
             result = await resolve(function(tx))
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError("a transaction function must not return a generator; use a list")
             tx._has_returned = True
             if await tx._commit(fence):
                 return result
