@@ -111,7 +111,7 @@ async fn a_guarded_push_runs_once_and_an_update_keeps_what_it_omits() {
 
     for (op, value) in [(Op::update_ttl(SECOND, LONG), b"\xff"), (Op::update(SECOND, "b"), b"b")] {
         run(op).await.unwrap();
-        let row = client.entry("shop", SECOND).await.unwrap().unwrap();
+        let row = client.kv("shop").get(SECOND).await.unwrap().unwrap();
         assert!(row.value == value[..] && row.ttl.is_some(), "{row:?}");
     }
 
