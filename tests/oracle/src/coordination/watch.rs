@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::log::{CollectionState, Log, apply};
-use super::protocol::{Api, Cause, Event, Exchange, Lifetime, Message, Request, Response};
+use super::protocol::{Api, Cause, Event, Exchange, Lifetime, Message, Request, Response, TxnOp};
 
 /// The watches of one client, which continue each other.
 struct WatchChain<'h> {
@@ -72,7 +72,8 @@ fn check_audit(log: &Log<'_>) -> Vec<String> {
 /// Compares the audit with the requests. Rows that no put wrote are left to the replay.
 fn check_writes(log: &Log<'_>) -> Vec<String> {
     let (mut written, mut violations) = (BTreeMap::new(), Vec::new());
-    for Event { row, .. } in log.changes.iter().filter(|change| change.cause.is_none()) {
+    let writes = log.changes.iter().filter(|change| change.cause.is_none());
+    for Event { row, .. } in writes.filter(|change| !is_lease_update(log, change)) {
         let is_valid = match log.puts.get(row.value.as_str()) {
             Some((put, exchange)) => {
                 written.insert(row.value.as_str(), row.version).is_none()
@@ -103,6 +104,17 @@ fn check_writes(log: &Log<'_>) -> Vec<String> {
         }
     }
     violations
+}
+
+/// Whether an update has asked for this change, which repeats the value of an earlier put.
+fn is_lease_update(log: &Log<'_>, Event { row, previous, .. }: &Event) -> bool {
+    let keeps_value = previous.as_ref().is_some_and(|previous| previous.value == row.value);
+    let update = TxnOp::Update { key: row.key.clone(), value: None, lease: row.lease.clone() };
+    let has_update = |exchange: &&Exchange| match &exchange.request {
+        Request::Txn(txn) => txn.then.contains(&update),
+        _ => false,
+    };
+    keeps_value && log.exchanges.iter().any(has_update)
 }
 
 impl WatchChain<'_> {
