@@ -14,8 +14,9 @@ from ._adapter import sleep
 from ._lease import Lease
 from ._routes import Routes
 
-# The longest attempt of a request that waits. A node responds after about half of it.
-POLL_SECONDS = 6.0
+# The longest first attempt of a request that waits. A node responds within half of it. With less
+# margin, hundreds of waiters in one process time out while it is busy reconnecting the others.
+POLL_SECONDS = 10.0
 
 
 class Lock:
@@ -75,6 +76,7 @@ async def hold(
 async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait: Wait) -> Lock:
     while True:
         queues = None if wait.has_passed else "true"
+        poll = min(wait.remaining, POLL_SECONDS)
         request = Request(
             "POST",
             target("locks", routes.collection, name, lease=lease.id, wait=queues),
@@ -82,7 +84,8 @@ async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait
             writes=True,
             results=("locked",),
             lane="waits",
-            first_attempt_timeout=min(wait.remaining, POLL_SECONDS),
+            timeout=max(routes.session.settings.timeout, min(wait.remaining, 3 * poll)),
+            first_attempt_timeout=poll,
         )
         response = await routes.session.send(request)
         lease._check("the place in the lock's queue")
