@@ -72,6 +72,28 @@ async def test_calls_that_wait_for_their_turn_delay_no_renewal(shop, relay, susp
         await asyncio.gather(*reads, return_exceptions=True)
 
 
+async def test_a_burst_of_locks_shares_few_connections(shop, relay, monkeypatch):
+    monkeypatch.setattr(aio._adapter, "START_SECONDS", PATIENCE_SECONDS)
+
+    async def hold(name):
+        async with shop.lock(name, ttl=LONG):
+            pass
+
+    await asyncio.gather(*(hold(str(number)) for number in range(100)))
+
+    assert len({seen.port for seen in relay.seen("/locks/")}) <= 16
+
+
+async def test_excess_waiters_take_no_lease_and_block_no_other_lock(shop, cluster):
+    cluster.contend(shop.name, "a")
+    waiters = [asyncio.create_task(hold_forever(shop)) for _ in range(100)]
+    await until(lambda: len(leases(cluster, shop.name)) >= 1 + 32)
+
+    async with asyncio.timeout(PATIENCE_SECONDS), shop.lock("b", ttl=LONG):
+        assert len(leases(cluster, shop.name)) == 1 + 32 + 1
+    await asyncio.gather(*map(cancel, waiters))
+
+
 async def test_a_second_cancellation_does_not_stop_the_revocation(shop, relay, cluster):
     other = cluster.contend(shop.name, "a")
     waiter = asyncio.create_task(hold_forever(shop))

@@ -110,6 +110,10 @@ class Transport:
         """Does not wait, because the application's threads limit the number of calls."""
         return nullcontext()
 
+    def lock_turn(self, lock: str, deadline: Deadline) -> nullcontext[None]:
+        """Does not wait, because one thread's TLS handshake does not block the others."""
+        return nullcontext()
+
     def send(self, attempt: Attempt) -> Response:
         deadline = Deadline(attempt.timeout)
         with self._exchange(attempt, deadline) as (connection, _, response):

@@ -6,9 +6,10 @@ import ssl
 from asyncio import sleep
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from types import SimpleNamespace
 from typing import Any, TypeAlias, TypeVar, cast
+from weakref import WeakValueDictionary
 
 from .._clock import Deadline
 from .._http import Attempt, AttemptFailed, Lane, Response
@@ -26,6 +27,15 @@ Returned: TypeAlias = Awaitable[T] | T
 
 # Further calls or renewals wait for their turn. Watches and waits for locks have no limit.
 ATTEMPTS_MAX = 64
+
+# A waiting lock needs a connection, whose TLS handshake blocks the loop for milliseconds. Hundreds
+# at once would delay all renewals. So only this many locks start at a time, and each makes room for
+# the next when it is acquired, or has waited this long.
+STARTING_LOCKS_MAX = 16
+START_SECONDS = 0.2
+
+# Each waiter in the cluster's queue renews a lease. Further ones for that lock wait in the client.
+WAITERS_PER_LOCK_MAX = 32
 
 # The loop has only weak references to its tasks.
 _tasks: set[asyncio.Task[Any]] = set()
@@ -92,23 +102,28 @@ class Transport:
         self._turns: dict[Lane, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(ATTEMPTS_MAX)
         )
+        self._starting_locks = asyncio.Semaphore(STARTING_LOCKS_MAX)
+        self._waiters: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
 
     @asynccontextmanager
     async def turn(self, lane: Lane, deadline: Deadline) -> AsyncIterator[None]:
         """Waits until the lane has room for another attempt, or the deadline has passed."""
-        if asyncio.get_running_loop() is not self._loop:
-            raise RuntimeError("this client belongs to another event loop; connect in each loop")
-
-        has_turn = False
-        while lane != "waits" and not has_turn and not deadline.has_passed:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(deadline.remaining):
-                    has_turn = await self._turns[lane].acquire()
-        try:
+        self._check_loop()
+        with ExitStack() if lane == "waits" else await _acquire(self._turns[lane], deadline):
             yield
-        finally:
-            if has_turn:
-                self._turns[lane].release()
+
+    @asynccontextmanager
+    async def lock_turn(self, lock: str, deadline: Deadline) -> AsyncIterator[None]:
+        """Waits until another task may contend for the lock, or the deadline has passed."""
+        self._check_loop()
+        waiters = self._waiters.setdefault(lock, asyncio.Semaphore(WAITERS_PER_LOCK_MAX))
+        with (
+            await _acquire(waiters, deadline),
+            await _acquire(self._starting_locks, deadline) as turn,
+        ):
+            timer = self._loop.call_later(START_SECONDS, turn.close)
+            turn.callback(timer.cancel)
+            yield
 
     async def send(self, attempt: Attempt) -> Response:
         async with self._exchange(attempt) as response:
@@ -124,6 +139,10 @@ class Transport:
         while self._pools:
             _, pool = self._pools.popitem()
             await pool.close()
+
+    def _check_loop(self) -> None:
+        if asyncio.get_running_loop() is not self._loop:
+            raise RuntimeError("this client belongs to another event loop; connect in each loop")
 
     @asynccontextmanager
     async def _exchange(self, attempt: Attempt) -> AsyncIterator[aiohttp.ClientResponse]:
@@ -162,6 +181,18 @@ class Transport:
                 trace_configs=[tracing],
             )
         return self._pools[lane]
+
+
+async def _acquire(semaphore: asyncio.Semaphore, deadline: Deadline) -> ExitStack:
+    """Returns a stack that releases the semaphore, or an empty one after the deadline."""
+    release = ExitStack()
+    while not deadline.has_passed:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(deadline.remaining):
+                await semaphore.acquire()
+                release.callback(semaphore.release)
+                break
+    return release
 
 
 async def _record_connection(pool: object, trace: SimpleNamespace, event: object) -> None:

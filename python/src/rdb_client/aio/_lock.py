@@ -50,18 +50,13 @@ async def hold(
     routes: Routes, name: bytes, value: bytes, ttl: float, seconds: float | None
 ) -> AsyncIterator[Lock]:
     wait = Wait(seconds, _subject(name))
-    while True:
-        try:
-            # The lease comes first, so that revoking it withdraws any request that is in flight.
-            async with AsyncExitStack() as cleanup:
-                lease = await cleanup.enter_async_context(_lease.hold(routes, ttl))
-                wait.record_contact()
-                lock = await _acquire(routes, name, value, lease, wait)
-                release = cleanup.pop_all()
-                break
-        except INTERRUPTIONS as error:
-            await sleep(wait.pause_after(error))
-            wait.check()
+    session = routes.session
+    earlier_responses = session.responses
+    async with session.resources.transport.lock_turn(target(routes.collection, name), wait):
+        # A task that has waited for its turn outlasts an outage like those before it.
+        if session.responses > earlier_responses:
+            wait.record_contact()
+        lock, release = await _contend(routes, name, value, ttl, wait)
 
     async with release:
         yield lock
@@ -69,8 +64,25 @@ async def hold(
         lock._check()
         # If the cluster does not respond, the lease's time was enough for the block.
         with suppress(Unavailable):
-            await lease._verify_fence(_retries.CLEANUP_SECONDS)
+            await lock.lease._verify_fence(_retries.CLEANUP_SECONDS)
             lock._check()
+
+
+async def _contend(
+    routes: Routes, name: bytes, value: bytes, ttl: float, wait: Wait
+) -> tuple[Lock, AsyncExitStack]:
+    """Returns the lock and what releases it. After an outage, it starts again with a new lease."""
+    while True:
+        try:
+            # The lease comes first, so that revoking it withdraws any request that is in flight.
+            async with AsyncExitStack() as cleanup:
+                lease = await cleanup.enter_async_context(_lease.hold(routes, ttl))
+                wait.record_contact()
+                lock = await _acquire(routes, name, value, lease, wait)
+                return lock, cleanup.pop_all()
+        except INTERRUPTIONS as error:
+            await sleep(wait.pause_after(error))
+            wait.check()
 
 
 async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait: Wait) -> Lock:
@@ -83,7 +95,7 @@ async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait
             value,
             writes=True,
             results=("locked",),
-            lane="waits",
+            lane="waits" if queues else "calls",
             timeout=max(routes.session.settings.timeout, min(wait.remaining, 3 * poll)),
             first_attempt_timeout=poll,
         )

@@ -36,6 +36,7 @@ class Session:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.is_closed = False
+        self.responses = 0
         self._has_disconnected = False
         self.hashed_collections: set[str] = set()
         self._preferred = settings.endpoints[0]
@@ -116,4 +117,6 @@ class Session:
             failure = AttemptFailed.from_response(response)
             if failure.code not in attempt.request.results:
                 raise failure
+
+        self.responses += 1
         return response
