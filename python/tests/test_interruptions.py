@@ -1,6 +1,8 @@
 """Cancellation, Ctrl-C and event loops, in which the two APIs differ."""
 
 import asyncio
+import gc
+import multiprocessing
 import signal
 import threading
 import time
@@ -92,6 +94,23 @@ async def test_excess_waiters_take_no_lease_and_block_no_other_lock(shop, cluste
     async with asyncio.timeout(PATIENCE_SECONDS), shop.lock("b", ttl=LONG):
         assert len(leases(cluster, shop.name)) == 1 + 32 + 1
     await asyncio.gather(*map(cancel, waiters))
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+async def test_a_child_that_discards_a_client_leaves_its_connections_open(relay, ca, name):
+    def discard():
+        clients.clear()
+        gc.collect()
+
+    clients = [aio.connect(relay.url, ca=ca, timeout=PATIENCE_SECONDS)]
+    await clients[0].collection(name).get("a")
+    child = multiprocessing.get_context("fork").Process(target=discard)
+    child.start()
+    child.join()
+
+    async with clients[0] as db:
+        await db.collection(name).get("a")
+    assert len({seen.port for seen in relay.requests}) == 1
 
 
 async def test_a_second_cancellation_does_not_stop_the_revocation(shop, relay, cluster):

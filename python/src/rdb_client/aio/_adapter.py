@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import os
 import ssl
 from asyncio import sleep
 from collections import defaultdict
@@ -9,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from types import SimpleNamespace
 from typing import Any, TypeAlias, TypeVar, cast
-from weakref import WeakValueDictionary
+from weakref import WeakSet, WeakValueDictionary
 
 from .._clock import Deadline
 from .._http import Attempt, AttemptFailed, Lane, Response
@@ -39,6 +40,12 @@ WAITERS_PER_LOCK_MAX = 32
 
 # The loop has only weak references to its tasks.
 _tasks: set[asyncio.Task[Any]] = set()
+
+# A forked child keeps its parent's pools, because collecting one would close their connections.
+_open_pools: WeakSet[aiohttp.ClientSession] = WeakSet()
+_inherited_pools: list[aiohttp.ClientSession] = []
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _inherited_pools.extend(_open_pools))
 
 
 async def resolve(result: Returned[T]) -> T:
@@ -180,6 +187,7 @@ class Transport:
                 timeout=aiohttp.ClientTimeout(total=None),
                 trace_configs=[tracing],
             )
+            _open_pools.add(self._pools[lane])
         return self._pools[lane]
 
 
