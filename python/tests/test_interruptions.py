@@ -12,6 +12,7 @@ import pytest
 import rdb_client as rdb
 from cluster import PATIENCE_SECONDS
 from rdb_client import aio
+from rdb_client._blocking._adapter import Transport
 
 from .aio.support import LONG, leases, until
 from .relay import after, hang, refuse
@@ -155,6 +156,22 @@ def test_ctrl_c_propagates_and_withdraws_a_waiter(relay, cluster, ca, name, requ
         with db.collection(name).lock("b", ttl=LONG) as lock:
             assert lock.key.startswith("b/")
     assert relay.seen("/locks/")[0].port != relay.seen("/locks/")[-1].port
+
+
+def test_ctrl_c_during_a_release_still_frees_the_lock(cluster, ca, name, monkeypatch):
+    interrupts = [KeyboardInterrupt()]
+    send = Transport.send
+
+    def interrupted_send(transport, attempt):
+        if attempt.request.method == "DELETE" and interrupts:
+            raise interrupts.pop()
+        return send(transport, attempt)
+
+    monkeypatch.setattr(Transport, "send", interrupted_send)
+    with rdb.connect(cluster.url(), ca=ca, timeout=PATIENCE_SECONDS) as db:
+        with pytest.raises(KeyboardInterrupt), db.collection(name).lock("a", ttl=LONG):
+            pass
+        assert leases(cluster, name) == []
 
 
 async def test_a_blocked_loop_loses_its_leases(shop):

@@ -49,7 +49,7 @@ def spawn(work: Callable[[], None]) -> None:
 
 
 def shield(work: Callable[[], T]) -> T:
-    """Runs a cleanup. Only another Ctrl-C can interrupt it."""
+    """Runs a cleanup. Only Ctrl-C can interrupt it."""
     return work()
 
 

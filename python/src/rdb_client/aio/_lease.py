@@ -130,7 +130,12 @@ async def hold(routes: Routes, ttl: float) -> AsyncIterator[Lease]:
             timeout = _retries.CLEANUP_SECONDS
         raise
     finally:
-        await shield(lambda: lease._revoke(timeout))
+        try:
+            await shield(lambda: lease._revoke(timeout))
+        except KeyboardInterrupt:
+            # A loop of short blocks spends much of its time here. Another Ctrl-C gives up.
+            await lease._revoke(_retries.CLEANUP_SECONDS)
+            raise
 
 
 async def _grant(routes: Routes, ttl: float) -> Lease:
