@@ -13,6 +13,7 @@ CALL_SECONDS_MAX = 540.0
 
 # A hung node must leave time for the others. The limit grows, so that slow requests succeed too.
 FIRST_ATTEMPT_SECONDS = 2.0
+FIRST_ATTEMPTS_PER_CALL = 3
 ATTEMPT_GROWTH = 1.5
 
 # A shorter attempt would mostly turn "not applied" into "unknown".
@@ -36,7 +37,8 @@ class Retries:
         timeout = settings.timeout if request.timeout is None else request.timeout
         self._timeout = min(timeout, CALL_SECONDS_MAX)
         self.deadline = Deadline(self._timeout)
-        first = min(request.first_attempt_timeout or FIRST_ATTEMPT_SECONDS, timeout / 3)
+        wanted = request.first_attempt_timeout or FIRST_ATTEMPT_SECONDS
+        first = min(wanted, timeout / FIRST_ATTEMPTS_PER_CALL)
         self._attempt_timeout = max(first, ATTEMPT_SECONDS_MIN)
         self._node_deadline = self.deadline
 

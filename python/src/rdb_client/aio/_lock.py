@@ -7,7 +7,7 @@ from .. import _retries
 from .._arguments import as_text
 from .._errors import Unavailable
 from .._http import Request, target
-from .._rows import decode, encode
+from .._rows import Json, decode, encode
 from .._waiting import INTERRUPTIONS, Wait
 from . import _lease
 from ._adapter import sleep
@@ -22,12 +22,14 @@ POLL_SECONDS = 10.0
 class Lock:
     """A lock that this client has acquired. Each later holder gets a higher `token`."""
 
-    def __init__(self, subject: str, lease: Lease, key: bytes, token: int) -> None:
+    def __init__(
+        self, subject: str, lease: Lease, key: bytes, token: int, fence: list[Json]
+    ) -> None:
         self.lease = lease
         self.key = as_text(key)
         self.token = token
         self._subject = subject
-        lease._fence.append(encode(key=key) | {"created": token})
+        lease._fence = fence
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r}, token {self.token}>"
@@ -89,6 +91,7 @@ async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait
     while True:
         queues = None if wait.has_passed else "true"
         poll = min(wait.remaining, POLL_SECONDS)
+        with_failover = min(wait.remaining, _retries.FIRST_ATTEMPTS_PER_CALL * poll)
         request = Request(
             "POST",
             target("locks", routes.collection, name, lease=lease.id, wait=queues),
@@ -96,7 +99,7 @@ async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait
             writes=True,
             results=("locked",),
             lane="waits" if queues else "calls",
-            timeout=max(routes.session.settings.timeout, min(wait.remaining, 3 * poll)),
+            timeout=max(routes.session.settings.timeout, with_failover),
             first_attempt_timeout=poll,
         )
         response = await routes.session.send(request)
@@ -105,7 +108,9 @@ async def _acquire(routes: Routes, name: bytes, value: bytes, lease: Lease, wait
         # The status 202 means that the request is still queued.
         if response.status == 200:
             held = response.json()
-            return Lock(_subject(name), lease, decode(held, "key"), held["token"])
+            key = decode(held, "key")
+            fence = [encode(key=key) | {"created": held["token"]}]
+            return Lock(_subject(name), lease, key, held["token"], fence)
         wait.check()
 
 

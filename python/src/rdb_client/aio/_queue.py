@@ -45,16 +45,16 @@ class Job(Lock):
     """A job that this worker has claimed. `attempts` is 1 at its first delivery."""
 
     def __init__(self, lease: Lease, keys: JobKeys, token: int, row: Row, attempts: int) -> None:
-        super().__init__(f"the claim on {row.key!r}", lease, keys.claim, token)
+        # A claim may have replaced an imported one. A cleared queue gives out its numbers again.
+        fence = [
+            encode(key=keys.claim) | {"version": token},
+            encode(key=keys.job) | {"created": row.created},
+        ]
+        super().__init__(f"the claim on {row.key!r}", lease, keys.claim, token, fence)
         self.id = row.key[-ENTRY_DIGITS:]
         self.value = row.value
         self.attempts = attempts
         self._keys = keys
-        # A claim may have replaced an imported one. A cleared queue gives out its numbers again.
-        lease._fence = [
-            encode(key=keys.claim) | {"version": token},
-            encode(key=keys.job) | {"created": row.created},
-        ]
 
     @overload
     async def complete(self, fn: None = None) -> None: ...
