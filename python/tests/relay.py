@@ -126,7 +126,7 @@ def problem(status, code):
     return {"status": status, "code": code, "applied": "no", "retryable": status in (429, 503)}
 
 
-def refuse(status, code):
+def reject(status, code):
     return lambda exchange: exchange.reply(status, json.dumps(problem(status, code)).encode())
 
 

@@ -15,7 +15,7 @@ from rdb_client import aio
 from rdb_client._blocking._adapter import Transport
 
 from .aio.support import LONG, leases, until
-from .relay import after, hang, refuse
+from .relay import after, hang, reject
 
 
 @pytest.fixture
@@ -121,7 +121,7 @@ async def test_a_second_cancellation_does_not_stop_the_revocation(shop, relay, c
     loop = asyncio.get_running_loop()
     # This attempt fails, so only the client's next one can revoke the lease.
     relay.plan(
-        "DELETE", after(lambda: loop.call_soon_threadsafe(waiter.cancel), refuse(503, "no_leader"))
+        "DELETE", after(lambda: loop.call_soon_threadsafe(waiter.cancel), reject(503, "no_leader"))
     )
 
     await cancel(waiter)

@@ -44,7 +44,7 @@ class OutcomeUnknown(Error):
 
 
 class Rejected(Error):
-    """The call was refused, and had no effect."""
+    """The call was rejected, and had no effect."""
 
 
 class AuthError(Rejected):
@@ -55,7 +55,7 @@ class Compacted(Rejected):
     """The collection's history does not have this revision or cursor."""
 
 
-def refusal(status: int, code: str, message: str) -> Error:
+def rejection(status: int, code: str, message: str) -> Error:
     """Returns the error for a response that a retry would not change."""
     if status in (401, 403):
         return AuthError(code, message)

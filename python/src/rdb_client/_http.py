@@ -16,7 +16,7 @@ Lane: TypeAlias = Literal["calls", "renewals", "waits"]
 """Each lane has its own connections, so that neither a renewal nor a call queues behind a wait."""
 
 # OpenSSL's reasons for a handshake that fails again when it is repeated.
-_TLS_REFUSAL = re.compile("CERTIFICATE|UNKNOWN_CA|ALERT_DECRYPT_ERROR|WRONG_VERSION_NUMBER")
+_TLS_REJECTION = re.compile("CERTIFICATE|UNKNOWN_CA|ALERT_DECRYPT_ERROR|WRONG_VERSION_NUMBER")
 
 
 @dataclass(slots=True)
@@ -77,7 +77,7 @@ class AttemptFailed(Exception):
             message = f"its certificate is not trusted: {error.verify_message}; {advice}"
             return cls("tls", message, may_have_applied=False)
         # With TLS 1.3, a client learns only after its request that the handshake has failed.
-        if isinstance(error, ssl.SSLError) and _TLS_REFUSAL.search(str(error)):
+        if isinstance(error, ssl.SSLError) and _TLS_REJECTION.search(str(error)):
             message = f"the TLS handshake failed: {error.reason}; check the port and `cert`"
             return cls("tls", message, may_have_applied=False)
 

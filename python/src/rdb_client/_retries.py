@@ -4,7 +4,7 @@ import os
 
 from ._arguments import as_header, milliseconds
 from ._clock import Deadline, backoff
-from ._errors import AuthError, Error, OutcomeUnknown, Unavailable, refusal
+from ._errors import AuthError, Error, OutcomeUnknown, Unavailable, rejection
 from ._http import Attempt, AttemptFailed, Request
 from ._settings import Endpoint, Settings
 
@@ -65,7 +65,7 @@ class Retries:
             self._attempt_timeout *= ATTEMPT_GROWTH
 
         if not failure.is_temporary:
-            raise self.final(refusal(failure.status, failure.code, failure.message))
+            raise self.final(rejection(failure.status, failure.code, failure.message))
         if sum(last.code == "tls" for last in self._failures.values()) == self._endpoints:
             raise self.final(AuthError("tls", self._describe_failures()))
 
@@ -75,7 +75,7 @@ class Retries:
         return min(self._backoff(failure), spare)
 
     def final(self, error: Error) -> Error:
-        """Returns the error to raise. No refusal shows that an earlier attempt had no effect."""
+        """Returns the error to raise. No rejection shows that an earlier attempt had no effect."""
         if self._may_have_applied:
             return OutcomeUnknown(error.code, f"the write may have taken effect: {error.message}")
         return error

@@ -6,7 +6,7 @@ import pytest
 
 from cluster import PATIENCE_SECONDS
 
-from ..relay import after, hang, lose_response, refuse
+from ..relay import after, hang, lose_response, reject
 from ._adapter import rdb, together
 from .support import LONG, fails, leases, until
 
@@ -107,7 +107,7 @@ async def test_closing_a_client_withdraws_all_its_waiters(db, shop, cluster):
 
 async def test_a_waiter_outlasts_an_outage_and_leaves_no_row(relayed, relay, suspend):
     outage = after(lambda: suspend(PATIENCE_SECONDS), lose_response)
-    relay.plan("/locks/", outage, refuse(404, "no_such_lease"))
+    relay.plan("/locks/", outage, reject(404, "no_such_lease"))
     async with relayed.lock("a", ttl=LONG):
         assert await relayed.count("a/") == 1
 

@@ -6,7 +6,7 @@ import pytest
 
 from cluster import PATIENCE_SECONDS
 
-from ..relay import after, cut_response, hang, lose_response, omit_results, refuse
+from ..relay import after, cut_response, hang, lose_response, omit_results, reject
 from ._adapter import rdb
 from .support import fails
 
@@ -16,7 +16,7 @@ async def test_a_retry_has_the_same_bytes_and_key(relayed, relay, cluster, layou
     cluster.create(relayed.name, layout)
     for route in ["/txn/", "/kv/"]:
         relay.plan(
-            route, lose_response, refuse(503, "no_leader"), cut_response, refuse(429, "busy")
+            route, lose_response, reject(503, "no_leader"), cut_response, reject(429, "busy")
         )
 
     assert await relayed.increment("n", 10) == 10
@@ -45,15 +45,15 @@ async def test_an_unreachable_cluster_has_not_applied_a_write(closed_port, silen
     assert (copy.code, copy.applied, str(copy)) == ("unreachable", "no", str(raised.value))
 
 
-async def test_a_later_refusal_does_not_resolve_an_unknown_attempt(relayed, relay, cluster):
+async def test_a_later_rejection_does_not_resolve_an_unknown_attempt(relayed, relay, cluster):
     cluster.create(relayed.name, "hashed")
     # HTTP libraries repeat a PUT by themselves if it fails on a connection that was used before.
     await relayed.put("a", "1")
-    relay.plan("PUT", lose_response, refuse(403, "forbidden"))
+    relay.plan("PUT", lose_response, reject(403, "forbidden"))
     with fails(rdb.OutcomeUnknown, "forbidden"):
         await relayed.put("a", "2")
 
-    relay.plan("GET", lose_response, refuse(403, "forbidden"))
+    relay.plan("GET", lose_response, reject(403, "forbidden"))
     with fails(rdb.AuthError, "forbidden"):
         await relayed.get("a")
 

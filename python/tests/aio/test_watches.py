@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from ..relay import after, problem, refuse, stream
+from ..relay import after, problem, reject, stream
 from ._adapter import rdb, together
 from .support import compact, fails
 
@@ -59,7 +59,7 @@ async def test_a_watch_resumes_after_errors_and_silence(relayed, relay, suspend)
     version = await relayed.put("a", "1")
     await relayed.put("a", "2")
     stopping = json.dumps({"error": problem(503, "stopping")})
-    outage = after(lambda: suspend(3600), refuse(503, "no_leader"))
+    outage = after(lambda: suspend(3600), reject(503, "no_leader"))
     relay.plan("/watch/", stream(f"{stopping}\n"), outage, stream('{"cursor": "9'))
 
     async with relayed.watch(cursor=version) as watch:

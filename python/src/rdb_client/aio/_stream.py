@@ -3,7 +3,7 @@
 from collections import deque
 
 from .._clock import Deadline
-from .._errors import Unavailable, refusal
+from .._errors import Unavailable, rejection
 from .._http import Attempt, AttemptFailed, Request, parse_object
 from .._rows import Json
 from .._settings import Endpoint
@@ -49,7 +49,7 @@ class Stream:
         failure = AttemptFailed.from_problem(message["error"])
         if failure.is_temporary:
             raise self._broken(failure.code, failure.message)
-        raise refusal(failure.status, failure.code, failure.message)
+        raise rejection(failure.status, failure.code, failure.message)
 
     def close(self) -> None:
         if self._is_own():
