@@ -183,6 +183,8 @@ fn coordination(code: &str) -> Option<(Exit, &'static str)> {
             "a collection's layout is fixed; create an ordered one with `rdbctl collections create \
              NEW --ordered`, and copy the rows with `rdbctl export OLD | rdbctl import --into NEW`",
         ),
+        "key_taken" => (Exit::Conflict, "nothing changed; `rdbctl scan` shows the entries"),
+        "no_such_key" => (Exit::NotFound, "nothing changed; use `put` to create the row"),
         "history_disabled" => {
             (Exit::Conflict, "enable it with `rdbctl collections set COLLECTION --history on`")
         }
@@ -250,8 +252,6 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "not_a_number" | "overflow" => {
             (Exit::Conflict, "nothing changed; `rdbctl get` shows the row")
         }
-        "key_taken" => (Exit::Conflict, "nothing changed; `rdbctl scan` shows the entries"),
-        "no_such_key" => (Exit::NotFound, "nothing changed; use `put` to create the row"),
         "not_text" => (Exit::Failure, "`rdbctl get` and `rdbctl scan` read any bytes by key"),
         "bad_cursor" => (Exit::Usage, "start again without --cursor or --revision"),
         "idempotency_key_reused" => {
