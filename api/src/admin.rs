@@ -1,5 +1,6 @@
 //! The requests and responses of the administrative APIs.
 
+pub mod activity;
 pub mod advice;
 pub mod backup;
 pub mod cluster;

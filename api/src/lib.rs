@@ -8,7 +8,7 @@
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
 //!   [`meta`] commands. Each of those has an [`outcome`].
 //! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`health`], [`snapshot`],
-//!   [`backup`] and [`schedule`].
+//!   [`backup`], [`schedule`] and [`activity`].
 //! * `runtime/`, process utilities such as [`meter`], [`budget`] and [`exit`].
 //! * Basics: [`id`], [`shard`], [`majority`] and [`version`].
 
@@ -34,7 +34,7 @@ pub mod watch;
 #[cfg(feature = "wire")]
 pub mod wire;
 
-pub use admin::{advice, backup, cluster, health, schedule, snapshot, stall, status};
+pub use admin::{activity, advice, backup, cluster, health, schedule, snapshot, stall, status};
 pub use log::{
     action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
 };

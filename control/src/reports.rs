@@ -42,6 +42,9 @@ async fn ask(cluster: &Cluster, id: NodeId, topic: Topic) -> Option<Bytes> {
     let topic = match topic {
         Topic::Status => report_request::Topic::Status,
         Topic::Stats => report_request::Topic::Stats,
+        Topic::Top => report_request::Topic::Top,
+        Topic::Slow => report_request::Topic::Slow,
+        Topic::Log => report_request::Topic::Log,
     };
     let route = Some(cluster.route(GroupId::META, id));
     let mut client = MonitoringClient::new(peer.read.clone());
@@ -70,6 +73,9 @@ impl Monitoring for MonitoringService {
         let topic = match request.get_ref().topic() {
             report_request::Topic::Status => Topic::Status,
             report_request::Topic::Stats => Topic::Stats,
+            report_request::Topic::Top => Topic::Top,
+            report_request::Topic::Slow => Topic::Slow,
+            report_request::Topic::Log => Topic::Log,
             report_request::Topic::Unspecified => {
                 return Err(Status::invalid_argument("the topic is unknown"));
             }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use api::GroupId;
 use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
 use api::cluster::{AdminRequest, AdminResponse, Map, Moves};
+use api::collection::Layout;
 use api::metrics::Metrics;
 use api::service::{
     Admin, Auth, Call, Check, Count, Counted, Found, Get, Kv, LocalStore, Monitor, Page,
@@ -137,6 +139,16 @@ impl Monitor for Control {
 
     fn lacks_leader(&self, collection: &str) -> bool {
         coordination::local_store::lacks_leader(&self.node, collection)
+    }
+
+    fn group_of(&self, collection: &str, key: Option<&[u8]>) -> Option<GroupId> {
+        let meta = self.node.member.get()?.meta().ok()?;
+        let layout = meta.collection(collection)?.settings.layout;
+        let key = match layout {
+            Layout::Hashed => key?,
+            Layout::Ordered => &[],
+        };
+        meta.owner(layout.shard(collection, key))
     }
 
     fn metrics(&self) -> Metrics {

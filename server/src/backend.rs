@@ -6,6 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use api::GroupId;
 use api::action::Scope;
 use api::auth::audit::{Record, Start};
 use api::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
@@ -112,6 +113,7 @@ backend! {
         fn is_cut_off() -> bool;
         fn is_stalled() -> bool;
         fn lacks_leader(collection: &str) -> bool;
+        fn group_of(collection: &str, key: Option<&[u8]>) -> Option<GroupId>;
         fn metrics() -> Metrics;
         fn set_reporter(reporter: Reporter);
     }

@@ -7,6 +7,7 @@
 //!
 //! 1. `clock`, [`options`] and `metrics` are the time, the settings and the counters. `backend` is
 //!    the service as a trait object, and `scheduler` divides the CPU time among connections.
+//!    `activity` keeps the recent load of each client, and the slow requests.
 //! 2. `http` parses headers, queries and bodies, and builds responses. Every error becomes its
 //!    `HttpError`, which says whether the request took effect. `framing` has gRPC's messages.
 //! 3. `auth` identifies a principal, and knows its permissions and quotas.
@@ -34,6 +35,7 @@
 
 pub mod options;
 
+mod activity;
 mod admin;
 mod auth;
 mod backend;
@@ -55,6 +57,7 @@ mod router;
 mod scheduler;
 mod state;
 
+pub use activity::SLOW_REQUEST_TARGET;
 pub use http::relayed;
 pub use metrics::{counters, expiry};
 pub use net::{serve, tls};

@@ -3,6 +3,7 @@
 //! Zero never means "no limit": [`Options::validate`] rejects it.
 
 mod etcd_version;
+mod log;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use api::memory::NodeMemory;
 use api::service::Consistency;
 
 pub use etcd_version::EtcdVersion;
+pub use log::{LogOptions, Logger};
 
 /// The default limit on open connections. Each costs a task, two buffers and a file descriptor.
 pub const CONNECTIONS_DEFAULT: usize = 10_000;
@@ -135,6 +137,8 @@ pub struct Options {
     pub timeouts: Timeouts,
     /// The files of the web console.
     pub console: ConsoleFiles,
+    /// The log settings.
+    pub log: LogOptions,
 }
 
 /// The files to serve under `/console/`: each one's path below that, and its content.
@@ -215,6 +219,7 @@ impl Options {
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),
             console: &[],
+            log: LogOptions::default(),
         }
     }
 

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::activity::Activity;
 use crate::auth::code::AdminCode;
 use crate::auth::password::Passwords;
 use crate::auth::pool::PerPool;
@@ -38,6 +39,7 @@ pub(crate) struct ServerState {
     pub(crate) service: Arc<dyn Backend>,
     pub(crate) options: Options,
     pub(crate) counters: Arc<Counters>,
+    pub(crate) activity: Arc<Activity>,
     /// The request metrics of `/command`.
     pub(crate) requests: Arc<Requests>,
     /// The request metrics of gRPC, streamed or not.
@@ -101,6 +103,7 @@ impl ServerState {
         let served_by =
             HeaderValue::from_str(&options.node).expect("a validated node name is visible ASCII");
         Self {
+            activity: Arc::new(Activity::new(Arc::clone(&service), &options.log)),
             service,
             counters: Arc::default(),
             requests: Arc::new(Requests::new(command_ops)),

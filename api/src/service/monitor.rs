@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::LogPosition;
-use crate::NodeId;
 use crate::metrics::Metrics;
 use crate::query::Stats;
 use crate::status::{Diagnostics, Status};
+use crate::{GroupId, NodeId};
 
 /// Reports on a node, and collects the reports of the others. Nothing here needs a quorum.
 pub trait Monitor {
@@ -27,6 +27,9 @@ pub trait Monitor {
 
     /// Whether this node has had no working leader of an ordered collection for some seconds.
     fn lacks_leader(&self, collection: &str) -> bool;
+
+    /// The group that has a row by this node's map. An ordered collection needs no key for that.
+    fn group_of(&self, collection: &str, key: Option<&[u8]>) -> Option<GroupId>;
 
     /// Returns this node's metrics. It blocks, because some of them are read from the disk.
     fn metrics(&self) -> Metrics;
@@ -64,6 +67,12 @@ pub enum Topic {
     Status,
     /// The node's request counters and disk usage.
     Stats,
+    /// The recent load of each client.
+    Top,
+    /// The latest slow requests.
+    Slow,
+    /// The log settings, and the latest warnings.
+    Log,
 }
 
 /// Writes this node's report on a topic, or returns `None` if the node is stopping. The server

@@ -334,8 +334,8 @@ fn print(text: &str) -> Result<Exit, Failure> {
 
 /// Loads the configuration and initializes logging from it.
 fn configure(flags: Flags) -> Result<Config, Failure> {
-    let (config, warnings) = load(flags).map_err(usage_error)?;
-    telemetry::start(&config.log);
+    let (mut config, warnings) = load(flags).map_err(usage_error)?;
+    config.server.log.logger = Some(telemetry::start(&config.log));
     for warning in warnings {
         tracing::warn!("{warning}");
     }

@@ -1,17 +1,26 @@
 //! Sends log lines and panics to stderr, as text or JSON.
 
+mod recent;
+mod verbosity;
+
 use std::backtrace::Backtrace;
 use std::fmt::Debug;
 use std::panic::{self, PanicHookInfo};
+use std::sync::Arc;
 
+use api::activity::LogLevel;
+use server::options::Logger;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::fmt::writer::MakeWriterExt;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer, fmt};
+use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::config::{Log, LogFormat};
 use crate::log_queue::{self, LogWriter};
+use recent::RecentWarnings;
+use verbosity::DebugLimit;
 
 /// Fragments of the errors that openraft logs when a group is stopped with calls in flight. A group
 /// that stops because of a fault logs that fault in a different message.
@@ -42,21 +51,49 @@ impl<S: Subscriber> Layer<S> for QuietStops {
     }
 }
 
+/// What `/v1/log` reads and changes.
+#[derive(Debug)]
+struct ProcessLog {
+    configured_level: String,
+    filter_handle: reload::Handle<EnvFilter, Registry>,
+    warnings: RecentWarnings,
+}
+
+impl Logger for ProcessLog {
+    fn configured_level(&self) -> &str {
+        &self.configured_level
+    }
+
+    fn override_level(&self, level: Option<LogLevel>) {
+        let filter = verbosity::filter(&self.configured_level, level);
+        self.filter_handle.reload(filter).expect("the global subscriber is never dropped");
+    }
+
+    fn recent_warnings(&self) -> Vec<String> {
+        self.warnings.lines()
+    }
+}
+
 /// Starts logging to stderr, and makes a panic on any thread abort the process. Restarting a node
 /// is safer than letting it run without one of its tasks.
 ///
 /// # Panics
 ///
 /// Panics if called twice, or with a log level that configuration validation would reject.
-pub fn start(log: &Log) {
+pub fn start(log: &Log) -> Arc<dyn Logger> {
     log_queue::start().expect("a new process can start a thread");
-    let filter = EnvFilter::builder().parse(&log.level).expect("the log level was validated");
-    let lines = fmt().with_env_filter(filter).with_writer(|| LogWriter);
+    let (filter, filter_handle) = reload::Layer::new(verbosity::filter(&log.level, None));
+    let filtered = Registry::default().with(filter).with(QuietStops).with(DebugLimit::default());
+
+    let warnings = RecentWarnings::default();
+    let lines = fmt::layer().with_ansi(false).with_writer((|| LogWriter).and(warnings.writer()));
     match log.format {
-        LogFormat::Text => lines.with_ansi(false).finish().with(QuietStops).init(),
-        LogFormat::Json => lines.json().flatten_event(true).finish().with(QuietStops).init(),
+        LogFormat::Text => filtered.with(lines).init(),
+        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
     }
+
     panic::set_hook(Box::new(abort_on_panic));
+    Arc::new(ProcessLog { configured_level: log.level.clone(), filter_handle, warnings })
 }
 
 fn abort_on_panic(panic: &PanicHookInfo<'_>) {
@@ -75,8 +112,6 @@ fn abort_on_panic(panic: &PanicHookInfo<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]

@@ -1,5 +1,6 @@
-//! The routes for operators: cluster changes, auth, backups, snapshots, status, health and metrics.
+//! The routes for operators: cluster changes, auth, backups, snapshots, monitoring and diagnostics.
 
+pub(crate) mod activity;
 pub(crate) mod auth;
 pub(crate) mod backups;
 pub(crate) mod cluster;

@@ -57,6 +57,9 @@ pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
         let reply = match topic {
             Topic::Status => Reply::json(&FullStatus::of(&state)),
             Topic::Stats => Reply::json(&stats::Stats::of(&state)),
+            Topic::Top => Reply::json(&state.activity.top.report()),
+            Topic::Slow => Reply::json(&state.activity.slow.report()),
+            Topic::Log => Reply::json(&state.activity.settings.report()),
         };
         Some(reply.body)
     })
@@ -87,7 +90,7 @@ pub(crate) async fn backups(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Combines the reports on `topic`. That contacts other nodes, and so takes a permit.
-async fn combine<T: Serialize + 'static>(
+pub(super) async fn combine<T: Serialize + 'static>(
     mut request: Request<'_>,
     topic: Topic,
     merge: fn(&ServerState, Vec<PeerReport>) -> T,

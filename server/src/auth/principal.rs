@@ -133,7 +133,7 @@ impl Principal {
             }
             Need::Any | Need::Renewal => Ok(()),
             Need::KnownAdmin if !self.is_known() => {
-                Err(self.lacks(Permission::Admin, "roles, tokens and backups"))
+                Err(self.lacks(Permission::Admin, "roles, tokens, backups and diagnostics"))
             }
             Need::Monitor | Need::Admin | Need::KnownAdmin => {
                 let permission =

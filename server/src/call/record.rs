@@ -5,6 +5,7 @@ use std::time::Instant;
 use axum::http::StatusCode;
 use tracing::warn;
 
+use crate::activity::Trace;
 use crate::http::auth_codes::AUTH_ERRORS;
 use crate::http::error::HttpError;
 use crate::metrics::requests::{RequestTimer, is_row_op};
@@ -21,10 +22,18 @@ impl ServerState {
 
     /// Counts a finished request, and logs an error that is not the client's fault. Keys and values
     /// are never logged.
-    pub(crate) fn record(&self, timer: RequestTimer, result: Result<&'static str, &HttpError>) {
+    pub(crate) fn record(
+        &self,
+        timer: RequestTimer,
+        trace: &Trace,
+        result: Result<&'static str, &HttpError>,
+    ) {
         let op = timer.op();
-        timer.finish(result.unwrap_or_else(|error| error.code));
-        let Err(error @ HttpError { status, code, text, .. }) = result else { return };
+        let code = result.unwrap_or_else(|error| error.code);
+        timer.finish(code);
+        trace.set_result(op, code);
+
+        let Err(error @ HttpError { status, text, .. }) = result else { return };
         self.count(error);
         // A panic was logged where it was caught.
         let logged_before = *status == StatusCode::INTERNAL_SERVER_ERROR;

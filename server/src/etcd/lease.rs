@@ -12,6 +12,7 @@ use tonic::Code;
 use super::error::Error;
 use super::session::{Session, Store};
 use super::{backoff, keys, leader};
+use crate::activity::Trace;
 use crate::auth::Need;
 use crate::guard::Guard;
 use crate::http::error::HttpError;
@@ -118,16 +119,21 @@ async fn spawn_renewal(store: Arc<Store>, id: i64) -> Result<wire::LeaseKeepAliv
     let renewal = calls.spawn(async move {
         let mut timer = store.state.etcd_requests.begin();
         timer.set_op("lease");
-        let response = renew(&store, id).await;
-        store.state.record(timer, response.as_ref().map(|_| OK).map_err(Error::cause));
+        let trace = Trace::begin(&store.state.activity, "etcd");
+        let response = renew(&store, id, &trace).await;
+        store.state.record(timer, &trace, response.as_ref().map(|_| OK).map_err(Error::cause));
         response
     });
     renewal.await.unwrap_or_else(|_| Err(Error::stopping()))
 }
 
 /// Renews one lease. A lease that does not exist has the TTL 0.
-async fn renew(store: &Arc<Store>, id: i64) -> Result<wire::LeaseKeepAliveResponse, Error> {
-    let session = store.admit(Need::Renewal)?;
+async fn renew(
+    store: &Arc<Store>,
+    id: i64,
+    trace: &Arc<Trace>,
+) -> Result<wire::LeaseKeepAliveResponse, Error> {
+    let session = store.admit(Need::Renewal, trace)?;
     let renewed = session.run(true, |session, call, name| async move {
         let Some(lease) = keys::lease(id) else { return Ok(None) };
         existing(session.guard.renew_lease(call, name, lease).await)

@@ -60,12 +60,13 @@ use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use tokio::time::Instant;
 
+use crate::activity::{Keys, Trace};
 use crate::framing::txn::check_txn;
 use crate::guard::Guard;
 use crate::http::context::{Listener, RequestContext};
 use crate::http::error::HttpError;
 use crate::http::{header, relayed};
-use crate::metrics::requests::OK;
+use crate::metrics::requests::{NO_OP, OK};
 use crate::state::ServerState;
 use error::Error;
 use inbox::EtcdInbox;
@@ -139,6 +140,7 @@ impl Exchange {
         };
         let state = Arc::clone(&self.state);
         let mut timer = state.etcd_requests.begin();
+        let trace = Trace::begin(&state.activity, "etcd");
         let result = match self.check().and(method) {
             Ok(method) => {
                 timer.set_op(method.op());
@@ -146,7 +148,7 @@ impl Exchange {
                 let is_repeat = method.writes() && self.context.caller.repeats(&self.head.headers);
                 let deadline = self.deadline();
                 let metered = MeteredCall::start(&self, method, &mut body);
-                let result = self.call(method, body).await;
+                let result = self.call(method, body, &trace).await;
                 let mut result =
                     result.map_err(|error| error.unknown_if(is_repeat).at_deadline(deadline));
                 if let Some(metered) = metered {
@@ -156,7 +158,7 @@ impl Exchange {
             }
             Err(error) => Err(error),
         };
-        state.record(timer, result.as_ref().map(|_| OK).map_err(Error::cause));
+        state.record(timer, &trace, result.as_ref().map(|_| OK).map_err(Error::cause));
         result.unwrap_or_else(|error| output::error(protocol, &error))
     }
 
@@ -188,17 +190,19 @@ impl Exchange {
         Instant::now().checked_add(timeout.unwrap_or_default())
     }
 
-    async fn call(self, method: Method, body: Body) -> Result<Response, Error> {
+    async fn call(self, method: Method, body: Body, trace: &Arc<Trace>) -> Result<Response, Error> {
         if wire::is_endless(self.head.uri.path()) && self.context.is_relayed {
             return Err(relayed::no_streams().into());
         }
         let state = &self.state;
         let store = Store::of(&self)?;
+        trace.describe(NO_OP, &store.name, Keys::Unknown);
         leader::check(&store)?;
         let need = method.need();
         let context = &self.context;
         let guard =
-            Guard::admit(state, context, store.credentials(), store.has_own_id(), need).await?;
+            Guard::admit(state, context, store.credentials(), store.has_own_id(), need, trace)
+                .await?;
         let supervision = guard.supervision(need);
         let serving = pin!(self.serve(method, store, guard, body));
         if method == Method::Authenticate {

@@ -14,12 +14,14 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::error::Error;
 use super::method::Protocol;
 use super::{Exchange, leader};
+use crate::activity::{Keys, Trace};
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::guard::Guard;
 use crate::http::bounds;
 use crate::http::error::HttpError;
 use crate::http::{header, query};
+use crate::metrics::requests::NO_OP;
 use crate::metrics::store::StoreMeters;
 use crate::state::ServerState;
 
@@ -82,8 +84,13 @@ impl Store {
     }
 
     /// Admits one message of a stream.
-    pub(super) fn admit(self: &Arc<Self>, need: Need) -> Result<Arc<Session>, Error> {
-        let guard = Guard::new(&self.state, self.credentials(), self.has_own_id, need)?;
+    pub(super) fn admit(
+        self: &Arc<Self>,
+        need: Need,
+        trace: &Arc<Trace>,
+    ) -> Result<Arc<Session>, Error> {
+        trace.describe(NO_OP, &self.name, Keys::Unknown);
+        let guard = Guard::new(&self.state, self.credentials(), self.has_own_id, need, trace)?;
         Ok(Session::new(Arc::clone(self), guard, Reservation::default()))
     }
 
@@ -147,10 +154,12 @@ impl Session {
     {
         let store = &self.store;
         let call = call(Arc::clone(self), store.call.clone(), store.name.clone());
-        Ok(store
+        let result = store
             .state
             .execute(self.guard.pool, store.call.timeout, writes, Reservation::default(), call)
-            .await?)
+            .await;
+        // A later page of a range fails after its request was counted as a success.
+        Ok(result.inspect_err(|error| self.guard.trace.set_result(NO_OP, error.code))?)
     }
 
     /// Like [`Self::run`], for a call that fails if the store does not exist. The store is then

@@ -18,6 +18,7 @@ use tonic::Status;
 use super::call::GrpcCall;
 use super::inbox::{self, Inbox, Wanted};
 use super::status;
+use crate::activity::Trace;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::framing::intake::Intake;
@@ -80,10 +81,11 @@ impl GrpcEndpoint {
             let error = error.unknown_if(is_repeat && !request.method().is_safe());
             return error.reply(Format::of(request.uri().path(), headers)).into_response();
         }
-        let guard = match self.admit(&state, &context, headers).await {
+        let trace = Trace::begin(&state.activity, "grpc");
+        let guard = match self.admit(&state, &context, headers, &trace).await {
             Ok(guard) => guard,
             Err(error) => {
-                state.record(state.grpc_requests.begin(), Err(&error));
+                state.record(state.grpc_requests.begin(), &trace, Err(&error));
                 return status::of(&error.unknown_if(is_repeat)).into_http();
             }
         };
@@ -102,6 +104,7 @@ impl GrpcEndpoint {
         state: &Arc<ServerState>,
         context: &RequestContext,
         headers: &HeaderMap,
+        trace: &Arc<Trace>,
     ) -> Result<Guard, HttpError> {
         context.check()?;
         if self.is_endless && context.is_relayed {
@@ -109,7 +112,7 @@ impl GrpcEndpoint {
         }
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
         let credentials = Credentials::of(&context.caller, headers);
-        Guard::admit(state, context, credentials, has_own_id, self.need).await
+        Guard::admit(state, context, credentials, has_own_id, self.need, trace).await
     }
 
     fn start(&self, guard: Guard, context: &RequestContext, request: Request) -> Responding {

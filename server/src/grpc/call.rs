@@ -99,7 +99,11 @@ impl GrpcCall {
             let result = state.wait(started).await;
             // If the proxy repeats a write, another node may have applied it already (H4).
             let result = result.map_err(|error| error.unknown_if(writes && self.is_repeat));
-            state.record(timer, result.as_ref().map(|(message, _)| code(message)));
+            state.record(
+                timer,
+                &self.guard.trace,
+                result.as_ref().map(|(message, _)| code(message)),
+            );
             let (message, route) = result.map_err(|error| status::of(&error))?;
             let mut response = Response::new(message);
             if let Some(route) = route {

@@ -31,6 +31,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use crate::activity::Trace;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::clock::now_ms;
@@ -230,8 +231,9 @@ impl RequestStream {
         let state = &*self.state;
         let mut timer = state.grpc_requests.begin();
         timer.set_op(op);
+        let trace = Trace::begin(&state.activity, "grpc");
         let result = async {
-            let guard = Guard::new(&self.state, self.credentials.clone(), true, Need::Any)?;
+            let guard = Guard::new(&self.state, self.credentials.clone(), true, Need::Any, &trace)?;
             let _permit = state.permit(guard.pool)?;
             if held.message.is_none() {
                 return Err(HttpError::too_many_large_requests());
@@ -241,7 +243,7 @@ impl RequestStream {
             Ok(response)
         };
         let result = result.await;
-        state.record(timer, result.as_ref().map(A::code));
+        state.record(timer, &trace, result.as_ref().map(A::code));
         result
     }
 }

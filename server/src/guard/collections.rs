@@ -9,6 +9,7 @@ use api::service::{
 
 use super::Guard;
 use super::kv::{of_read, of_write};
+use crate::activity::Keys;
 use crate::auth::principal::{Need, Principal};
 use crate::clock::now_ms;
 use crate::http::error::HttpError;
@@ -21,6 +22,7 @@ impl Guard {
         name: String,
         settings: Option<Settings>,
     ) -> Result<Created, HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
         self.state.service.create_collection(call, name, settings).await.map_err(of_write)
     }
@@ -28,6 +30,7 @@ impl Guard {
     /// Creates a missing store of etcd's API. The principal must be able to write some row of it,
     /// so it could create the collection with a write as well.
     pub(crate) async fn create_store(&self, call: Call, name: String) -> Result<(), HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let missing = |_| of_read(RequestError::NoSuchCollection { name: name.clone() });
         let call = self.checked(call, |it| it.may_write_some(&name).map_err(missing))?;
         let created = self.state.service.create_collection(call, name, Some(Settings::ORDERED));
@@ -37,6 +40,7 @@ impl Guard {
     /// Drops a collection, which requires `admin` on it. Its quota goes with it, so one that has a
     /// quota requires `admin` on everything.
     pub(crate) async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
         if let Err(mut denied) = self.authorize(call.clone(), Need::Admin) {
             let quota = self.state.service.quota(call.clone(), name.clone());
@@ -55,6 +59,7 @@ impl Guard {
         &self,
         call: Call,
     ) -> Result<Vec<(String, Layout)>, HttpError> {
+        let _timer = self.trace.call("collection", "", Keys::Unknown);
         let principal = self.principal(Consistency::Linearizable)?;
         let size = |all: &Vec<(String, Layout)>| {
             all.iter().map(|entry| size_of_val(entry) + entry.0.len()).sum()
@@ -72,6 +77,7 @@ impl Guard {
         call: Call,
         name: String,
     ) -> Result<Settings, HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.checked(call, |principal| principal.may_see(&name))?;
         self.state.service.collection_settings(call, name).await.map_err(of_read)
     }
@@ -115,6 +121,7 @@ impl Guard {
         call: Call,
         name: String,
     ) -> Result<LocalStore, HttpError> {
+        let _timer = self.trace.call("cluster", &name, Keys::Unknown);
         self.checked(call, |principal| principal.may_see(&name))?;
         Ok(self.state.service.local_store(name).await)
     }
@@ -125,6 +132,7 @@ impl Guard {
         name: String,
         check: fn(&Principal, &str) -> Result<(), HttpError>,
     ) -> Result<Description, HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.checked(call, |principal| check(principal, &name))?;
         self.state.service.describe_collection(call, name).await.map_err(of_read)
     }
@@ -136,6 +144,7 @@ impl Guard {
         name: String,
         history: History,
     ) -> Result<Ack, HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
         self.state.service.set_history(call, name, history).await.map_err(of_write)
     }
@@ -148,6 +157,7 @@ impl Guard {
         name: String,
         bytes: Option<u64>,
     ) -> Result<Ack, HttpError> {
+        let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.authorize(call, Need::Admin)?;
         if bytes == Some(0) {
             return Err(HttpError::bad_request("quota_bytes must be positive"));
@@ -162,6 +172,7 @@ impl Guard {
         name: String,
         revision: u64,
     ) -> Result<Revised, HttpError> {
+        let _timer = self.trace.call("compact", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
         self.state.service.compact(call, name, revision).await.map_err(of_write)
     }
@@ -173,6 +184,7 @@ impl Guard {
         name: String,
         step: Load,
     ) -> Result<Ack, HttpError> {
+        let _timer = self.trace.call("load", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
         let checked = step.check(self.state.options.etcd_bytes_max());
         checked.map_err(|invalid| HttpError::bad_request(invalid.to_string()))?;
@@ -181,8 +193,11 @@ impl Guard {
         }
 
         let _permit = self.allowance.take(|quota| &quota.writes, step.bytes())?;
-        self.allowance.spend(step.bytes());
-        self.state.service.load(call, name, step).await.map_err(of_write)
+        self.spend_on_request(step.bytes());
+        let rows = if let Load::Rows(rows) = &step { rows.len() as u64 } else { 0 };
+        let loaded = self.state.service.load(call, name, step).await.map_err(of_write)?;
+        self.trace.add_rows(rows);
+        Ok(loaded)
     }
 
     /// Collections share their counters, so a load that runs far ahead affects all of them.

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::kv::of_write;
 use super::watch::{Cost, Subscription};
 use super::{Guard, Guarded};
+use crate::activity::Keys;
 use crate::call::WatchPermit;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
@@ -47,12 +48,13 @@ impl Guard {
         candidate: Candidate,
     ) -> Result<Waiter, HttpError> {
         let Candidate { lock, key, lease, value } = &candidate;
+        let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         let call = self.contend(call, lock, [*lease].into()).await?;
         let permit = self.state.admit_watch(self.pool)?;
         let subscription = self.subscribe(&lock.collection, KeyRange::prefix(lock.prefix()))?;
         let bytes = key.len() + value.as_deref().map_or(0, <[u8]>::len);
         let _queued = self.allowance.take(|quota| &quota.writes, bytes)?;
-        self.allowance.spend(bytes);
+        self.spend_on_request(bytes);
         let ticket = self.state.service.enqueue(call, candidate).await.map_err(of_write)?;
         let permit = (!ticket.is_first).then_some(permit);
         let withdrawal = Withdrawal { state: Arc::clone(&self.state), ticket, permit };
@@ -66,6 +68,7 @@ impl Guard {
         call: Call,
         lock: LockName,
     ) -> Result<Leader, HttpError> {
+        let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         let queue = KeyRange::prefix(lock.prefix());
         let call =
             self.checked(call, |principal| principal.may_range(Read, &lock.collection, &queue))?;
@@ -81,6 +84,7 @@ impl Guard {
         call: Call,
         lock: LockName,
     ) -> Result<Guarded<Leader>, HttpError> {
+        let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         let subscription = self.subscribe(&lock.collection, KeyRange::prefix(lock.prefix()))?;
         let open = |call| self.state.service.observe_election(call, lock.clone());
         let leaders = self.metered(self.charged(call), open, |_| 0).await?;

@@ -8,11 +8,12 @@ use api::outcome::Value;
 use api::row::Lifetime;
 use api::service::{
     Call, Consistency, Count, Counted, Found, Get, Page, Range, RequestError, Row, Scan, Write,
-    Written,
+    WriteResult, Written,
 };
 
-use super::Guard;
 use super::memory::RESULT_COPIES;
+use super::{Guard, describe};
+use crate::activity::Keys;
 use crate::auth::principal::Principal;
 use crate::auth::range;
 use crate::http::error::HttpError;
@@ -25,6 +26,9 @@ impl Guard {
         mut call: Call,
         write: Write,
     ) -> Result<(Written, Shown), HttpError> {
+        let (op, keys) = describe::write(write.operation());
+        let _timer = self.trace.call(op, write.collection(), keys);
+
         call = self.charged(call);
         let mut shown = Shown::Yes;
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
@@ -39,8 +43,12 @@ impl Guard {
         }
         let bytes = write.operation().size();
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
-        self.allowance.spend(bytes);
+        self.spend_on_request(bytes);
         let mut written = self.state.service.write(call, write).await.map_err(of_write)?;
+        if matches!(written.result, WriteResult::Stored { .. } | WriteResult::Deleted { .. }) {
+            self.trace.add_rows(1);
+        }
+
         match (written.result.value(), shown) {
             (Value::Bytes(value), Shown::Yes)
                 if !self.account().cover(RESULT_COPIES * value.len()) =>
@@ -82,6 +90,10 @@ impl Guard {
         by_key: bool,
         is_sent: impl FnOnce(u64) -> bool,
     ) -> Result<Found, HttpError> {
+        // Any other key is the hash of a value (DIAG-2).
+        let keys = if by_key { Keys::one(&get.key) } else { Keys::Unknown };
+        let _timer = self.trace.call("get", &get.collection, keys);
+
         let call = self.charged(call);
         if let Some(principal) = self.principal(get.consistency)? {
             principal.may(Permission::Read, &get.collection, by_key.then_some(&get.key))?;
@@ -89,6 +101,7 @@ impl Guard {
         let size = |found: &Found| found.row.as_ref().map_or(0, Row::memory_bytes);
         let found =
             self.metered(call, |call| self.state.service.get(call, get.clone()), size).await?;
+        self.trace.add_rows(found.row.is_some().into());
         if found.row.as_ref().is_some_and(|row| is_sent(row.version)) {
             self.spend_on_response(range::bytes(found.row.as_slice()));
         }
@@ -97,6 +110,9 @@ impl Guard {
 
     /// Scans the rows that the principal may read (Z3).
     pub(crate) async fn scan(&self, call: Call, scan: Scan) -> Result<Page, HttpError> {
+        let (op, keys) = describe::scan(&scan.range);
+        let _timer = self.trace.call(op, &scan.collection, keys);
+
         let call = self.charged(call);
         let (service, collection) = (&*self.state.service, &scan.collection);
         let principal = self.principal(scan.consistency)?;
@@ -118,12 +134,16 @@ impl Guard {
                     it.lacks(Permission::Read, &format!("all of collection {collection:?}"))
                 );
             }
-        };
-        page.inspect(|page| self.spend_on_response(range::bytes(&page.rows)))
+        }?;
+
+        self.trace.add_rows(page.rows.len() as u64);
+        self.spend_on_response(range::bytes(&page.rows));
+        Ok(page)
     }
 
     /// Counts the rows in a range, which requires `read` on all of it.
     pub(crate) async fn count(&self, call: Call, count: Count) -> Result<Counted, HttpError> {
+        let _timer = self.trace.call("count", &count.collection, Keys::range(&count.range));
         let call = self.charged(call);
         if let Some(principal) = self.principal(count.consistency)? {
             principal.may_range(Permission::Read, &count.collection, &count.range)?;
@@ -131,12 +151,20 @@ impl Guard {
         // A count at a revision reads one shard, and waits in its node's queue as transactions do.
         let scans = usize::from(count.revision.is_none());
         let _permit = self.allowance.take(|quota| &quota.scans, scans)?;
-        self.state.service.count(call, count).await.map_err(of_read)
+        let counted = self.state.service.count(call, count).await.map_err(of_read)?;
+        self.trace.add_rows(counted.rows);
+        Ok(counted)
+    }
+
+    pub(super) fn spend_on_request(&self, bytes: usize) {
+        self.allowance.spend(bytes);
+        self.trace.add_bytes_in(bytes);
     }
 
     pub(super) fn spend_on_response(&self, bytes: usize) {
         if self.sends_values {
             self.allowance.spend(bytes);
+            self.trace.add_bytes_out(bytes);
         }
     }
 }

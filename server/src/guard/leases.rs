@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::Guard;
 use super::kv::{of_read, of_write};
+use crate::activity::Keys;
 use crate::auth::principal::Principal;
 use crate::auth::range;
 use crate::http::bounds;
@@ -35,6 +36,7 @@ impl Guard {
         collection: String,
         grant: Grant,
     ) -> Result<Granted, HttpError> {
+        let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let grant = self.owned(grant)?;
         let call = self.checked(call, |principal| principal.may_write_some(&collection))?;
         self.state.service.grant_lease(call, collection, grant).await.map_err(of_write)
@@ -47,6 +49,7 @@ impl Guard {
         collection: String,
         id: LeaseId,
     ) -> Result<Granted, HttpError> {
+        let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let check = |principal: &Principal| principal.may_write_some(&collection);
         let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
         self.state.service.renew_lease(call, collection, id).await.map_err(of_write)
@@ -59,6 +62,7 @@ impl Guard {
         collection: String,
         id: LeaseId,
     ) -> Result<Revised, HttpError> {
+        let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let check = |principal: &Principal| principal.may_write_some(&collection);
         let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
         let service = &self.state.service;
@@ -85,6 +89,7 @@ impl Guard {
         id: LeaseId,
         keys: bool,
     ) -> Result<Lease, HttpError> {
+        let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let call = self.charged(call);
         let principal = self.principal(Consistency::Linearizable)?;
         if let Some(principal) = principal.as_ref().filter(|own| !own.role.sees(&collection)) {
@@ -114,6 +119,7 @@ impl Guard {
         if !keys {
             lease.keys.clear();
         }
+        self.trace.add_rows(lease.keys.len() as u64);
         self.spend_on_response(lease.keys.iter().map(Bytes::len).sum());
         Ok(lease)
     }
@@ -124,6 +130,7 @@ impl Guard {
         call: Call,
         collection: String,
     ) -> Result<Vec<Lease>, HttpError> {
+        let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let call = self.charged(call);
         let principal = self.principal(Consistency::Linearizable)?;
         principal.iter().try_for_each(|principal| principal.may_write_some(&collection))?;
@@ -134,6 +141,7 @@ impl Guard {
         if let Some(principal) = principal.filter(|it| !it.role.allows(Write, &collection, b"")) {
             leases.retain(|lease| lease.owner == principal.role_name());
         }
+        self.trace.add_rows(leases.len() as u64);
         self.spend_on_response(leases.len() * size_of::<LeaseId>());
         Ok(leases)
     }
@@ -144,6 +152,10 @@ impl Guard {
         call: Call,
         mut request: LockRequest,
     ) -> Result<LockState, HttpError> {
+        self.trace.describe("lock", &request.lock.collection, Keys::one(&request.lock.name));
+        // A long wait for the holder is not a slow request.
+        let _timer = (!request.wait).then(|| self.trace.timer());
+
         bounds::lock_name(&request.lock.name)?;
         bounds::value(request.value.len(), self.state.options.value_bytes_max, "the value")?;
         let mut existing = BTreeSet::new();
@@ -153,7 +165,7 @@ impl Guard {
         }
         let call = self.contend(call, &request.lock, existing).await?;
         // It takes no share of the queued writes, because it may wait in the lock's queue for long.
-        self.allowance.spend(request.lock.name.len() + request.value.len());
+        self.spend_on_request(request.lock.name.len() + request.value.len());
         self.state.service.lock(call, request).await.map_err(of_write)
     }
 
@@ -164,6 +176,7 @@ impl Guard {
         lock: LockName,
         lease: LeaseId,
     ) -> Result<Ack, HttpError> {
+        let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         bounds::lock_name(&lock.name)?;
         let call = self.contend(call, &lock, [lease].into()).await?;
         self.state.service.unlock(call, lock, lease).await.map_err(of_write)
@@ -175,6 +188,7 @@ impl Guard {
         call: Call,
         lock: LockName,
     ) -> Result<Option<Holder>, HttpError> {
+        let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         bounds::lock_name(&lock.name)?;
         let queue = KeyRange::prefix(lock.prefix());
         let call = self.checked(call, |it| it.may_range(Read, &lock.collection, &queue))?;
@@ -195,6 +209,7 @@ impl Guard {
         names: KeyRange,
         limit: usize,
     ) -> Result<LockPage, HttpError> {
+        let _timer = self.trace.call("lock", &collection, Keys::range(&names));
         let call = self.charged(call);
         let mut readable = vec![Bytes::new()];
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
@@ -208,6 +223,7 @@ impl Guard {
         let read = |call| self.state.service.list_locks(call, collection.clone(), filter.clone());
         let page = self.metered(call, read, LockPage::memory_bytes).await?;
         let keys = page.locks.iter().map(|it| it.holder.key.len() + range::bytes(&it.queue));
+        self.trace.add_rows(page.locks.len() as u64);
         self.spend_on_response(keys.sum());
         Ok(page)
     }

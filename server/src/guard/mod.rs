@@ -2,7 +2,8 @@
 //!
 //! No front end calls the service directly for rows or collections. Each request gets a [`Guard`],
 //! which authorizes the call and then makes it. Its calls are in [`kv`], [`txn`], [`collections`],
-//! [`leases`], [`elections`] and [`watch`].
+//! [`leases`], [`elections`] and [`watch`]. Each of them adds its time and its rows to the
+//! request's [`Trace`].
 //!
 //! # Invariants
 //!
@@ -11,6 +12,7 @@
 //! * Z3: no response contains a value or a key that its principal may not read.
 
 mod collections;
+mod describe;
 mod elections;
 mod kv;
 mod leases;
@@ -30,6 +32,7 @@ use api::budget::MemoryBudget;
 use api::limits::TXN_RESULT_BYTES_MAX;
 use api::service::{Call, Consistency, Tenant};
 
+use crate::activity::Trace;
 use crate::auth::credentials::Credentials;
 use crate::auth::identity::Identity;
 use crate::auth::pool::Pool;
@@ -51,6 +54,7 @@ pub(crate) struct Guard {
     pub(crate) state: Arc<ServerState>,
     pub(crate) identity: Identity,
     pub(crate) pool: Pool,
+    pub(crate) trace: Arc<Trace>,
     /// Whether the client chose the request id, which then must be scoped to the principal. The
     /// proxy's ids are already unique, and stay the same for every principal.
     has_own_id: bool,
@@ -74,9 +78,10 @@ impl Guard {
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
+        trace: &Arc<Trace>,
     ) -> Result<Self, HttpError> {
         let address = credentials.address;
-        let guard = match Self::new(state, credentials, has_own_id, need) {
+        let guard = match Self::new(state, credentials, has_own_id, need, trace) {
             Ok(guard) => guard,
             Err(error) => return Err(Box::pin(state.throttled(address, error)).await),
         };
@@ -92,12 +97,20 @@ impl Guard {
         credentials: Credentials,
         has_own_id: bool,
         need: Need,
+        trace: &Arc<Trace>,
     ) -> Result<Self, HttpError> {
         let pool = Pool::of(need, &credentials);
-        let (mut identity, mut allowance) = (Identity::new(credentials), Allowance::default());
-        let principal =
-            if need == Need::Nothing { None } else { identity.admit(&*state.service)? };
-        if let Some(principal) = principal {
+        let address = credentials.address;
+        let mut identity = Identity::new(credentials);
+        let admitted =
+            if need == Need::Nothing { Ok(None) } else { identity.admit(&*state.service) };
+
+        // A client that is rejected causes load too.
+        let known = admitted.as_ref().ok().copied().flatten();
+        trace.set_client(address, known.map(|principal| principal.names.principal.as_str()));
+
+        let mut allowance = Allowance::default();
+        if let Some(principal) = admitted? {
             principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
             principal.meets(need)?;
             allowance = Allowance::begin(state.quotas.of(principal, pool))?;
@@ -109,6 +122,7 @@ impl Guard {
             state: Arc::clone(state),
             identity,
             pool,
+            trace: Arc::clone(trace),
             has_own_id,
             sends_values: true,
             is_read_only: false,

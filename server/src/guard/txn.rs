@@ -8,7 +8,7 @@ use api::auth::Role;
 use api::service::{Call, RequestError, Row, Transacted, Transaction};
 use api::txn::{OpResult, Txn, TxnOp};
 
-use super::Guard;
+use super::{Guard, describe};
 use crate::auth::principal::Principal;
 use crate::auth::range;
 use crate::http::error::HttpError;
@@ -22,6 +22,9 @@ impl Guard {
         transaction: Transaction,
     ) -> Result<Transacted, HttpError> {
         let (collection, txn) = (transaction.collection(), transaction.txn());
+        let (op, keys) = describe::txn(txn);
+        let _timer = self.trace.call(op, collection, keys);
+
         let _decoded = self.reserve_decoded(txn)?;
         let check = |principal: &Principal| may_run(principal, collection, txn);
         let leases = transaction.leases().collect();
@@ -32,10 +35,12 @@ impl Guard {
 
         let (bytes, writes) = (txn.bytes(), !txn.is_read_only());
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
-        self.allowance.spend(bytes);
+        self.spend_on_request(bytes);
         let failed = |failure: RequestError| HttpError::from_service(&failure, writes);
         let running = self.account().scope(self.state.service.txn(call, transaction));
         let mut done = running.await.map_err(failed)?;
+        self.trace.add_rows(done.results.as_deref().map_or(0, describe::rows));
+
         done.results.take_if(|results| {
             results.iter().map(OpResult::size).sum::<usize>() > self.result_bytes_max
         });

@@ -19,6 +19,7 @@ use futures::{FutureExt, StreamExt};
 
 use super::Guard;
 use super::kv::of_read;
+use crate::activity::{Keys, StreamTrace};
 use crate::auth::identity::Identity;
 use crate::auth::quota::{Quota, SharePermit};
 use crate::auth::revocation::Revocation;
@@ -35,6 +36,7 @@ pub(super) struct Subscription {
     state: Arc<ServerState>,
     identity: Identity,
     quota: Option<Arc<Quota>>,
+    trace: StreamTrace,
     collection: String,
     range: KeyRange,
     /// From the principal's share of the watches.
@@ -74,6 +76,7 @@ impl Guard {
         call: Call,
         mut request: WatchRequest,
     ) -> Result<Guarded<WatchMessage>, HttpError> {
+        let _timer = self.trace.call("watch", &request.collection, Keys::range(&request.range));
         let subscription = self.subscribe(&request.collection, request.range.clone())?;
         let principal = self.principal(Consistency::Linearizable)?;
         request.may_enable_history = !self.is_read_only
@@ -99,6 +102,7 @@ impl Guard {
         call: Call,
         lock: LockName,
     ) -> Result<Guarded<Option<Holder>>, HttpError> {
+        let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         bounds::lock_name(&lock.name)?;
         let subscription = self.subscribe(&lock.collection, KeyRange::prefix(lock.prefix()))?;
         let open = |call| self.state.service.observe_lock(call, lock.clone());
@@ -115,6 +119,7 @@ impl Guard {
         call: Call,
         name: String,
     ) -> Result<EtcdSnapshot<HttpError>, HttpError> {
+        let _timer = self.trace.call("snapshot", &name, Keys::Unknown);
         let subscription = self.subscribe(&name, KeyRange::default())?;
         let permit = self.allowance.take(|quota| &quota.snapshots, 1)?;
         let EtcdSnapshot { revision, file_bytes, blobs } =
@@ -135,6 +140,7 @@ impl Guard {
             state: Arc::clone(&self.state),
             identity: self.identity.clone(),
             quota: self.allowance.quota().cloned(),
+            trace: self.trace.stream(),
             collection: collection.to_owned(),
             range,
             _permit: self.allowance.take(|quota| &quota.watches, 1)?,
@@ -180,7 +186,8 @@ impl Subscription {
         guarded.boxed()
     }
 
-    fn charge(&self, cost: &Cost) {
+    fn charge(&mut self, cost: &Cost) {
+        self.trace.add(cost.events, cost.bytes);
         self.state.counters.watch_events.add_many(cost.events as u64);
         if let Some(quota) = &self.quota {
             quota.spend(cost.bytes);

@@ -28,7 +28,7 @@ pub(crate) const ETCD_OPS: [&str; 10] =
     ["put", "delete", "range", "txn", "compact", "watch", "lease", "lock", "cluster", "auth"];
 
 /// The `op` label of a request that failed before its operation was known.
-const NO_OP: &str = "none";
+pub(crate) const NO_OP: &str = "none";
 
 /// The result of a successful request.
 pub(crate) const OK: &str = "ok";
@@ -37,7 +37,7 @@ pub(crate) const OK: &str = "ok";
 pub(crate) const MISMATCH: &str = "mismatch";
 
 /// The result of a request whose client disconnected before the response.
-const CLIENT_GONE: &str = "client_gone";
+pub(crate) const CLIENT_GONE: &str = "client_gone";
 
 /// Whether an operation reads or writes rows. A request that was rejected before its operation was
 /// known counts too, because an overloaded node rejects requests that early.

@@ -167,6 +167,7 @@ impl Server {
         };
         tokio::select! {
             () = stop => {}
+            () = self.state.activity.settings.expire_overrides(), if !is_etcd => {}
             () = self.state.log_auth_warnings(), if !is_etcd => {}
             () = self.state.revocations.run(&*self.state.service), if !is_etcd => {}
             () = self.accept(&listener, &context, &connections) => {}

@@ -11,6 +11,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 
+use crate::activity::Trace;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::guard::{Guard, Supervision};
@@ -84,7 +85,9 @@ impl Endpoint {
         let (head, body) = request.into_parts();
         // Another node may have applied it already (H4).
         let is_repeat = context.caller.repeats(&head.headers) && !head.method.is_safe();
-        let admitted = self.admit(&state, &context, &head).await;
+        let api = if self.api == Api::Command { "command" } else { "rest" };
+        let trace = Trace::begin(&state.activity, api);
+        let admitted = self.admit(&state, &context, &head, &trace).await;
         let mut timer = match self.api {
             Api::Command => Some(state.requests.begin()),
             Api::Rows | Api::Rest(_) => Some(state.rest_requests.begin()),
@@ -109,7 +112,9 @@ impl Endpoint {
         };
         let result = result.map_err(|error| json::blame_encoding(error, &head.headers));
         match (timer, &result) {
-            (Some(timer), _) => state.record(timer, result.as_ref().map(|reply| reply.code)),
+            (Some(timer), _) => {
+                state.record(timer, &trace, result.as_ref().map(|reply| reply.code))
+            }
             (None, Err(error)) => state.count(error),
             (None, Ok(_)) => {}
         }
@@ -122,13 +127,14 @@ impl Endpoint {
         state: &Arc<ServerState>,
         context: &RequestContext,
         head: &Parts,
+        trace: &Arc<Trace>,
     ) -> Result<(Guard, &Protected), HttpError> {
         context.check()?;
         let protected = self.protected.as_ref().ok_or_else(HttpError::wrong_method)?;
         let credentials = Credentials::of(&context.caller, &head.headers);
         let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
         let mut guard =
-            Guard::admit(state, context, credentials, has_own_id, protected.need).await?;
+            Guard::admit(state, context, credentials, has_own_id, protected.need, trace).await?;
         guard.sends_values = !self.options.omits_values
             && !matches!(head.method, Method::HEAD | Method::PUT | Method::DELETE);
         guard.is_read_only = context.is_foreign || head.method == Method::HEAD;

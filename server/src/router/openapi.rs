@@ -11,6 +11,7 @@ mod variants;
 use std::io::Read;
 use std::{env, fs};
 
+use api::activity::{self, Reports};
 use api::wire::error::{DkvError, ProblemBody, RavelError};
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform};
@@ -58,6 +59,7 @@ fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<auth::NewBinding>();
     schemas.subschema_for::<api::auth::RoleChange>();
     schemas.subschema_for::<api::auth::UserChange>();
+    schemas.subschema_for::<activity::LogOverride>();
     schemas.subschema_for::<ravel::RavelRow>();
     schemas.subschema_for::<dkv::DkvRow>();
 }
@@ -81,6 +83,10 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<admin::reports::Health>();
     schemas.subschema_for::<admin::reports::Statuses>();
     schemas.subschema_for::<admin::stats::ClusterStats>();
+    schemas.subschema_for::<Reports<activity::TopReport>>();
+    schemas.subschema_for::<Reports<activity::SlowReport>>();
+    schemas.subschema_for::<Reports<activity::LogReport>>();
+    schemas.subschema_for::<activity::LogOverridden>();
     schemas.subschema_for::<admin::status::Limits>();
     schemas.subschema_for::<api::snapshot::SnapshotRequested>();
     schemas.subschema_for::<api::backup::Backup>();

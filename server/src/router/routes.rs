@@ -9,7 +9,7 @@ use axum::Extension;
 use super::StateRouter;
 use super::builder::{ApiRouter, delete, get, post, put};
 use super::endpoint::Api;
-use crate::admin::{auth, backups, cluster, health, metrics, reports, snapshots, status};
+use crate::admin::{activity, auth, backups, cluster, health, metrics, reports, snapshots, status};
 use crate::auth::Need::{Admin, Any, KnownAdmin, Monitor, Nothing, Renewal};
 use crate::command;
 use crate::compat::{dkv, ravel};
@@ -126,6 +126,10 @@ fn cluster() -> ApiRouter {
         .route("/v1/health", get(Monitor, reports::health))
         .route("/v1/statuses", get(Monitor, reports::statuses))
         .route("/v1/stats", get(Monitor, reports::stats))
+        // These show keys, which `monitor` may not read.
+        .route("/v1/top", get(KnownAdmin, activity::top))
+        .route("/v1/slow", get(KnownAdmin, activity::slow))
+        .route("/v1/log", get(KnownAdmin, activity::log).put(KnownAdmin, activity::override_log))
         .route("/v1/cluster", get(Monitor, cluster::show))
         .route(
             "/v1/cluster/settings",

@@ -60,7 +60,7 @@ impl<'n> Stream<'n> {
 
 const PROGRESS: RequestUnion = RequestUnion::ProgressRequest(WatchProgressRequest {});
 
-fn advance(feed: &Feed, position: u64, versions: &[u64]) {
+pub(crate) fn advance(feed: &Feed, position: u64, versions: &[u64]) {
     let event = |&version| {
         let row = Row { key: "k".into(), version, ..Row::default() };
         Arc::new(Event { shard: ShardId(0), kind: EventKind::Put, row, previous: None, time_ms: 0 })

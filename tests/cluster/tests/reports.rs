@@ -32,6 +32,8 @@ pub(crate) async fn work_beside(cluster: &Cluster, old: usize) {
     wait(client, "/v1/health", is_whole).await;
     let stats = wait(client, "/v1/stats", |it| it["nodes"][0]["stats"].is_object()).await;
     assert_eq!(stats["nodes"][old]["stats"], Value::Null);
+    let top = wait(client, "/v1/top", |top| top["nodes"][0]["report"].is_object()).await;
+    assert_eq!(top["nodes"][old]["report"], Value::Null);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,6 +70,10 @@ async fn health_stats_and_the_console_are_served_through_the_proxy_without_a_quo
     wait(client, "/v1/health", |it| lost(it) && of_nodes(it, "/ready") == unready).await;
     let requests = |it: &Value| of_nodes(it, "/stats/requests") == json!([null, null, null, 0, 0]);
     wait(client, "/v1/stats", requests).await;
+    for path in ["/v1/top", "/v1/slow", "/v1/log"] {
+        wait(client, path, |body| (3..5).all(|node| body["nodes"][node]["report"].is_object()))
+            .await;
+    }
     let page = client.request("GET", "/console/", "").await.unwrap();
     assert_eq!((page.status, page.header("content-type")), (200, "text/html; charset=utf-8"));
 }

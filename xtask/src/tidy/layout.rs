@@ -66,6 +66,7 @@ const LAYERED: &[Layered] = &[
             "metrics",
             "backend",
             "scheduler",
+            "activity",
             "http",
             "framing",
             "auth",

@@ -19,6 +19,7 @@ use api::limits;
 use api::service::Consistency;
 use api::topology::Zone;
 use certificates::Files;
+use server::options::LogOptions;
 use tracing_subscriber::EnvFilter;
 
 use crate::config::etcd::{self, Etcd};
@@ -82,6 +83,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
             Some("local") => Consistency::Stale,
             _ => Consistency::Linearizable,
         },
+        log: slow_requests(check),
         ..request_limits(check, &name)
     };
     let (workers, log) = (workers(check), log(check));
@@ -431,6 +433,14 @@ fn log(check: &mut Checker<'_>) -> Log {
         _ => LogFormat::Text,
     };
     Log { format, level }
+}
+
+fn slow_requests(check: &Checker<'_>) -> LogOptions {
+    LogOptions {
+        slow_request: check.duration(&setting::LOG_SLOW_REQUEST),
+        slow_keys: check.is_on(&setting::LOG_SLOW_KEYS),
+        logger: None,
+    }
 }
 
 fn warnings(config: &Config, merged: &Merged) -> Vec<String> {

@@ -270,7 +270,12 @@ settings! {
         "Log format: text or json.";
     LOG_LEVEL: "log" "level", Kind::Text, Some("info,openraft=error"), "",
         "Log level (error, warn, info, debug or trace), or filter directives such as \
-         info,raft=debug.";
+         info,raft=debug. Nodes write at most 100 debug and trace lines of their own per second.";
+    LOG_SLOW_REQUEST: "log" "slow_request", Kind::Duration, Some("500ms"), "",
+        "Duration from which a request is listed by `rdbctl slow`, and logged as a warning (at \
+         most one per second). 0s disables both.";
+    LOG_SLOW_KEYS: "log" "slow_keys", Kind::Switch, Some("false"), "",
+        "Include the collection and the key in the warning about a slow request.";
 }
 
 impl Setting {

@@ -14,11 +14,13 @@ use tonic::Code;
 
 use super::watcher::{self, Watcher};
 use super::{is_compacted, reason};
+use crate::activity::Trace;
 use crate::auth::Need;
 use crate::etcd::backoff;
 use crate::etcd::error::{COMPACTED, Error};
 use crate::etcd::session::{Session, Store};
 use crate::guard::Guarded;
+use crate::metrics::requests::OK;
 
 /// What a request needs to know of its stream.
 pub(super) struct Handler {
@@ -81,16 +83,24 @@ impl Handler {
         }
     }
 
+    /// Admits the request, which counts as a success unless that or one of its calls fails.
+    fn session(&self) -> Result<Arc<Session>, Error> {
+        let trace = Trace::begin(&self.store.state.activity, "etcd");
+        let session = self.store.admit(Need::Any, &trace);
+        trace.set_result("watch", session.as_ref().err().map_or(OK, |error| error.cause().code));
+        session
+    }
+
     /// Admits the request, and reads the revision that a replica has applied, as etcd does.
     async fn local_revision(&self) -> Result<u64, Error> {
-        let session = self.store.admit(Need::Any)?;
+        let session = self.session()?;
         session.set_stale();
         session.revision().await
     }
 
     /// Admits the request, and reads the current revision. A [`start_probe`] shares that read.
     async fn try_admit(&self, probe: Option<Txn>) -> Result<Admitted, Error> {
-        let session = self.store.admit(Need::Any)?;
+        let session = self.session()?;
         if let Some(probe) = probe {
             match session.txn(probe).await {
                 Ok(done) => {

@@ -158,6 +158,10 @@ impl Monitor for Fake {
         self.is_cut_off()
     }
 
+    fn group_of(&self, _: &str, _: Option<&[u8]>) -> Option<GroupId> {
+        None
+    }
+
     fn metrics(&self) -> Metrics {
         self.metrics.lock().clone()
     }
