@@ -87,6 +87,7 @@ pub mod bulk;
 mod calls;
 pub mod cluster;
 pub mod collections;
+pub mod diagnostics;
 mod entry;
 mod error;
 mod etcd;
