@@ -15,6 +15,8 @@ mod collections;
 mod completion;
 mod config;
 mod count;
+mod debug;
+mod du;
 mod elect;
 mod export;
 mod group;
@@ -27,13 +29,16 @@ mod leaders;
 mod lease;
 mod lock;
 mod locks;
+mod log_level;
 mod man;
 mod map;
 mod moves;
 mod node;
 mod shard;
+mod slow;
 mod snapshot;
 mod status;
+mod top;
 mod txn;
 mod undo;
 mod version;
@@ -57,6 +62,7 @@ Examples:
   rdbctl scan users --prefix a             list rows by key
   rdbctl watch users                       print changes as they happen
   rdbctl status                            show the state of the cluster
+  rdbctl top                               show which clients cause the load
   rdbctl node drain db3                    move a node's replicas to other nodes
   rdbctl group add                         add a group, which takes its share of the shards
   rdbctl auth token create --role app      create a token to use as RDBCTL_TOKEN
@@ -117,6 +123,11 @@ enum Command {
     Nodes(status::list::NodesArgs),
     Groups(status::list::GroupsArgs),
     Health(health::HealthArgs),
+    Top(top::TopArgs),
+    Slow(slow::SlowArgs),
+    Du(du::DuArgs),
+    LogLevel(log_level::LogLevelArgs),
+    Debug(debug::DebugArgs),
     Wait(wait::WaitArgs),
     Snapshot(snapshot::SnapshotArgs),
     InspectKey(inspect_key::InspectKeyArgs),
@@ -167,6 +178,11 @@ impl Cli {
             Command::Nodes(_) => block_on(status::list::run_nodes(&context.connect()?)),
             Command::Groups(_) => block_on(status::list::run_groups(&context.connect()?)),
             Command::Health(args) => block_on(health::run(&context.connect()?, &args)),
+            Command::Top(args) => block_on(top::run(&context.connect()?, &args)),
+            Command::Slow(args) => block_on(slow::run(&context.connect()?, &args)),
+            Command::Du(args) => block_on(du::run(&context.connect()?, &args)),
+            Command::LogLevel(args) => block_on(log_level::run(&context.connect()?, &args)),
+            Command::Debug(args) => block_on(debug::run(&context.connect()?, &args)),
             Command::Wait(args) => block_on(wait::run(&context.connect()?, &args)),
             Command::Snapshot(args) => block_on(snapshot::run(&context.connect()?, &args)),
             Command::InspectKey(args) => {

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// Each heading with its commands. `nodes` and `groups` print parts of `status`, and are left out
 /// because they are easily confused with `node list` and `group list`.
-const GROUPS: [(&str, &[&str]); 9] = [
+const GROUPS: [(&str, &[&str]); 10] = [
     ("Read and write rows", &["put", "get", "del", "append", "increment", "cas", "txn"]),
     ("List and watch rows", &["scan", "list", "find", "count", "watch"]),
     ("Repair mistakes", &["history", "undo"]),
@@ -12,6 +12,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Manage collections and access", &["collections", "auth"]),
     ("Back up and migrate", &["backup", "backups", "export", "import"]),
     ("Inspect the cluster", &["status", "health", "wait", "map", "moves", "inspect-key", "bench"]),
+    ("Diagnose load and disk use", &["top", "slow", "du", "log-level", "debug"]),
     ("Change the cluster", &["node", "group", "shard", "leaders", "cluster", "snapshot"]),
     ("Set up rdbctl", &["config", "completion", "man", "version"]),
 ];

@@ -41,6 +41,7 @@ mod missing;
 mod output;
 pub mod records;
 mod refresh;
+mod reports;
 mod row_writer;
 pub mod run;
 mod runtime;

@@ -5,11 +5,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::json;
 use tokio::time::sleep;
 
-use crate::error::CommandError;
+use crate::error::{CommandError, error_reason};
+use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 use crate::signals;
+use crate::table::escape_field;
 use crate::value::duration;
 
 /// The flags of a command whose output can be watched.
@@ -53,4 +56,15 @@ pub(crate) async fn repeat(
         }
     }
     Ok(Output::default())
+}
+
+/// Formats the error of one refresh.
+pub(crate) fn silence(error: &client::Error, format: OutputFormat) -> String {
+    let reason = error_reason(error);
+    match format {
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!({"silence": reason})),
+        OutputFormat::Table | OutputFormat::Plain => {
+            format!("no response: {}\n", escape_field(&reason))
+        }
+    }
 }

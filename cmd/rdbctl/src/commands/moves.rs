@@ -6,12 +6,12 @@ use client::cluster::{Moves, Progress, Size};
 use serde_json::json;
 
 use crate::context::Connection;
-use crate::error::{CommandError, error_reason, read_error};
+use crate::error::{CommandError, read_error};
 use crate::flags::OutputFormat;
 use crate::output::Output;
 use crate::refresh::{self, RefreshFlags};
 use crate::size::shown;
-use crate::table::{Table, escape_field, or_dash};
+use crate::table::{Table, or_dash};
 
 /// Show the progress of shard moves: rows, bytes, rate, time left, and what each is waiting for.
 #[derive(Debug, Args)]
@@ -30,14 +30,7 @@ pub(super) async fn run(connection: &Connection, args: &MovesArgs) -> Result<Out
     if !args.refresh.watch {
         return fetch().await.map(Output::from).map_err(read_error);
     }
-    let silent = |error| match format {
-        OutputFormat::Json | OutputFormat::Ndjson => {
-            format!("{}\n", json!({"silence": error_reason(&error)}))
-        }
-        OutputFormat::Table | OutputFormat::Plain => {
-            format!("no response: {}\n", escape_field(&error_reason(&error)))
-        }
-    };
+    let silent = |error| refresh::silence(&error, format);
     refresh::repeat(&args.refresh, async || fetch().await.unwrap_or_else(silent)).await
 }
 

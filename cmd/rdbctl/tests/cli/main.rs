@@ -12,6 +12,7 @@ mod bench;
 mod change;
 mod cluster;
 mod dev;
+mod diagnostics;
 mod grammar;
 mod import;
 mod placement;

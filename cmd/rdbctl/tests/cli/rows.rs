@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 use crate::process::{command, ran, rdbctl, started};
 use crate::servers::Servers;
 
-fn run(servers: &Servers, line: &str) -> (i32, String, String) {
+pub(crate) fn run(servers: &Servers, line: &str) -> (i32, String, String) {
     ran(&Vec::from_iter(line.split(' ').chain(["-e", &servers.endpoints])), b"")
 }
 
 /// Returns the stdout of a command that must succeed.
-fn stdout(servers: &Servers, line: &str) -> String {
+pub(crate) fn stdout(servers: &Servers, line: &str) -> String {
     let (code, out, err) = run(servers, line);
     assert_eq!(code, 0, "{line}: {err}");
     out
