@@ -55,6 +55,7 @@ def shoot_views(cluster, page, folder):
     lease = fill(cluster)
     row = {"prefix": "services/", "key": "services/checkout"}
     for name, view, collection, parameters, ready in [
+        ("activity", "activity", "", {}, "#clients td"),
         ("shards", "shards", "", {}, "#owners td"),
         ("collections", "data", "", {}, "#collections td"),
         ("locks", "locks", "config", {"lease": lease}, "#lease td"),

@@ -75,6 +75,18 @@ class Auth(ConsoleTest):
         self.cluster.json("DELETE", f"/v1/auth/tokens/{made['id']}")
         self.page.see("main", "Your token is no longer valid")
 
+    def test_the_activity_view_needs_admin_and_names_principals(self):
+        self.expect_failed_requests(403)
+        made = self.cluster.json("POST", "/v1/auth/tokens", {"role": "reader", "name": "viewer"})
+        self.visit("activity")
+        self.sign_in(made["token"])
+        self.page.see("main", re.compile(r"(?s)You do not have permission.*\badmin\b"))
+
+        self.page.click("Use another token")
+        self.sign_in(self.cluster.token)
+        self.cluster.get("other", "c")
+        self.page.see("#clients", re.compile("token:.*\tother\tget"))
+
     def test_roles_and_tokens_are_listed_and_filtered(self):
         made = self.cluster.json("POST", "/v1/auth/tokens", {"role": "reader", "name": "batch"})
         self.visit("access")

@@ -2,6 +2,7 @@
 
 import { fromText, toHex, toPlainText, toText } from "../lib/bytes.js";
 import { h } from "../lib/dom.js";
+import { NONE } from "../lib/format.js";
 
 /** @import { Bytes } from "../lib/bytes.js" */
 
@@ -26,6 +27,11 @@ export function keyName(bytes) {
 /** @param {string} name */
 export function collectionName(name) {
   return keyName(fromText(name));
+}
+
+/** @param {string | null} name */
+export function optionalName(name) {
+  return name === null ? NONE : keyName(fromText(name));
 }
 
 /**

@@ -56,12 +56,13 @@ export function table(items, keyOf, columns) {
  * @param {Item[]} all
  * @param {string} noun
  * @param {string} [parameter] Where the URL has the number of the page.
+ * @param {number} [perPage]
  */
-export function pageOf(all, noun, parameter = "page") {
-  const pages = Math.ceil(all.length / PAGE_ITEMS);
+export function pageOf(all, noun, parameter = "page", perPage = PAGE_ITEMS) {
+  const pages = Math.ceil(all.length / perPage);
   const page = Math.max(Math.min(Number(current().parameters[parameter]) || 1, pages), 1);
   return {
-    items: all.slice((page - 1) * PAGE_ITEMS, page * PAGE_ITEMS),
+    items: all.slice((page - 1) * perPage, page * perPage),
     footer: pager([count(all.length, noun), pages > 1 && `, page ${page} of ${pages}`], {
       Previous: page > 1 && linkWith({ [parameter]: page - 1 }),
       Next: page < pages && linkWith({ [parameter]: page + 1 }),

@@ -1,6 +1,7 @@
 // Lists the views, in the order of the navigation bar.
 
 import { openAccess } from "./access/view.js";
+import { openActivity } from "./activity/view.js";
 import { openData } from "./data/view.js";
 import { openLocks } from "./locks/view.js";
 import { openOperations } from "./operations/view.js";
@@ -22,6 +23,7 @@ import { openShards } from "./shards/view.js";
 /** @type {View[]} */
 export const VIEWS = [
   { name: "overview", title: "Overview", shortcut: "o", open: openOverview },
+  { name: "activity", title: "Activity", shortcut: "t", open: openActivity },
   { name: "shards", title: "Shards", shortcut: "s", open: openShards },
   { name: "data", title: "Data", shortcut: "d", open: openData },
   { name: "locks", title: "Locks", shortcut: "l", open: openLocks },
