@@ -87,14 +87,27 @@ async def test_a_burst_of_locks_shares_few_connections(shop, relay, monkeypatch)
     assert len({seen.port for seen in relay.seen("/locks/")}) <= 16
 
 
-async def test_excess_waiters_take_no_lease_and_block_no_other_lock(shop, cluster):
+async def test_excess_waiters_take_no_lease_and_block_no_other_lock(shop, relay, cluster):
     cluster.contend(shop.name, "a")
     waiters = [asyncio.create_task(hold_forever(shop)) for _ in range(100)]
     await until(lambda: len(leases(cluster, shop.name)) >= 1 + 32)
 
     async with asyncio.timeout(PATIENCE_SECONDS), shop.lock("b", ttl=LONG):
         assert len(leases(cluster, shop.name)) == 1 + 32 + 1
+
+    with pytest.raises(rdb.WaitTimeout):
+        await shop.lock("a", ttl=LONG, wait=0.01).__aenter__()
+    assert len(relay.seen("ttl_ms")) == 32 + 1
     await asyncio.gather(*map(cancel, waiters))
+
+
+async def test_excess_waiters_do_not_try_a_silent_cluster_in_turn(closed_port, ca):
+    async with aio.connect(closed_port, ca=ca, timeout=0.5) as db:
+        waiters = [hold_forever(db.collection("c")) for _ in range(200)]
+        errors = await asyncio.gather(*waiters, return_exceptions=True)
+
+    assert all(isinstance(error, rdb.Unavailable) for error in errors)
+    assert 0 < sum("cannot connect" in error.message for error in errors) <= 2 * 32
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

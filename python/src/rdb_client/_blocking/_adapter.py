@@ -23,6 +23,7 @@ from urllib3.exceptions import HTTPError
 from .._clock import Deadline
 from .._http import Attempt, AttemptFailed, Lane, Response
 from .._settings import Endpoint
+from .._waiting import Wait
 
 __all__ = ["Body", "Event", "Returned", "Transport", "resolve", "shield", "sleep", "spawn"]
 
@@ -110,7 +111,7 @@ class Transport:
         """Does not wait, because the application's threads limit the number of calls."""
         return nullcontext()
 
-    def lock_turn(self, lock: str, deadline: Deadline) -> nullcontext[None]:
+    def lock_turn(self, lock: str, wait: Wait) -> nullcontext[None]:
         """Does not wait, because one thread's TLS handshake does not block the others."""
         return nullcontext()
 

@@ -14,6 +14,7 @@ from weakref import WeakSet, WeakValueDictionary
 
 from .._clock import Deadline
 from .._http import Attempt, AttemptFailed, Lane, Response
+from .._waiting import Wait
 
 try:
     import aiohttp
@@ -120,17 +121,19 @@ class Transport:
             yield
 
     @asynccontextmanager
-    async def lock_turn(self, lock: str, deadline: Deadline) -> AsyncIterator[None]:
+    async def lock_turn(self, lock: str, wait: Wait) -> AsyncIterator[None]:
         """Waits until another task may contend for the lock, or the deadline has passed."""
         self._check_loop()
         waiters = self._waiters.setdefault(lock, asyncio.Semaphore(WAITERS_PER_LOCK_MAX))
-        with (
-            await _acquire(waiters, deadline),
-            await _acquire(self._starting_locks, deadline) as turn,
-        ):
-            timer = self._loop.call_later(START_SECONDS, turn.close)
-            turn.callback(timer.cancel)
-            yield
+        with await _acquire(waiters, wait):
+            # A last try is pointless behind so many other tasks.
+            if waiters.locked():
+                wait.check()
+
+            with await _acquire(self._starting_locks, wait) as turn:
+                timer = self._loop.call_later(START_SECONDS, turn.close)
+                turn.callback(timer.cancel)
+                yield
 
     async def send(self, attempt: Attempt) -> Response:
         async with self._exchange(attempt) as response:

@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 from .. import _retries
 from .._arguments import as_text
+from .._clock import Deadline
 from .._errors import Unavailable
 from .._http import Request, target
 from .._rows import Json, decode, encode
@@ -54,10 +55,15 @@ async def hold(
     wait = Wait(seconds, _subject(name))
     session = routes.session
     earlier_responses = session.responses
+    first_contact = Deadline(session.settings.timeout)
     async with session.resources.transport.lock_turn(target(routes.collection, name), wait):
-        # A task that has waited for its turn outlasts an outage like those before it.
+        # A task that has waited for its turn outlasts an outage, or fails, like those before it.
         if session.responses > earlier_responses:
             wait.record_contact()
+        elif first_contact.has_passed:
+            message = f"no endpoint succeeded within {session.settings.timeout:g} s"
+            raise Unavailable("timeout", f"{message}, while other tasks requested locks")
+
         lock, release = await _contend(routes, name, value, ttl, wait)
 
     async with release:
