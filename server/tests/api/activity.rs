@@ -50,7 +50,9 @@ async fn slow_requests_of_every_api_are_listed_with_their_keys() {
     node.send("PUT /v1/kv/c/%FF", &[], b"value").await;
     node.post(r#"{"action":"get","payload":{"collection":"c","key":"missing"}}"#).await;
     let stream = client(&node).await.stream(futures::stream::iter([append(1, 0)])).await;
-    written(&mut stream.unwrap().into_inner()).await;
+    let mut responses = stream.unwrap().into_inner();
+    let _greeting = responses.message().await;
+    written(&mut responses).await;
     node.get("/v1/kv/c?prefix=k").await;
     // Both pages belong to one request.
     for more in [true, false] {
@@ -103,7 +105,7 @@ async fn rejected_requests_count_as_errors_and_monitoring_does_not_count() {
         ("unknown", "GET /v1/kv/c/a"),
         ("admin", "GET /v1/status"),
     ] {
-        by(token, &node, line, "").await;
+        by(token, &node, line, if line.starts_with("POST") { "not JSON" } else { "" }).await;
     }
 
     let usage = &report(&node, "top").await["usage"];
