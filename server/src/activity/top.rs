@@ -19,9 +19,6 @@ use super::rounded;
 
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// Further entries of a window have no address, so that a large fleet still shows as a principal.
-const ADDRESSED_ENTRIES_MAX: usize = 384;
-
 /// Further requests of a window share one entry without labels (DIAG-1).
 const ENTRIES_MAX: usize = 512;
 
@@ -121,14 +118,19 @@ impl Window {
             return;
         }
 
-        let mut labels = labels.clone();
-        if self.usage.len() >= ADDRESSED_ENTRIES_MAX {
-            labels.address = None;
-        }
-        if self.usage.len() >= ENTRIES_MAX && !self.usage.contains_key(&labels) {
-            labels = Labels::default();
-        }
-        *self.usage.entry(labels).or_default() += totals;
+        // A filling window keeps fewer labels, so that neither a large fleet nor a client with many
+        // collections hides who sends the load. Each level may add entries up to its own limit.
+        let levels: [(usize, &dyn Fn() -> Labels); 4] = [
+            (384, &|| labels.clone()),
+            (432, &|| Labels { address: None, ..labels.clone() }),
+            (480, &|| Labels { collection: None, ..labels.clone() }),
+            (ENTRIES_MAX, &|| Labels { address: None, collection: None, ..labels.clone() }),
+        ];
+        let fitting = levels.into_iter().find_map(|(entries_max, reduce)| {
+            let reduced = reduce();
+            (self.usage.len() < entries_max || self.usage.contains_key(&reduced)).then_some(reduced)
+        });
+        *self.usage.entry(fitting.unwrap_or_default()).or_default() += totals;
     }
 
     /// Offers a request to the sample, by reservoir sampling.
@@ -233,21 +235,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn excess_clients_lose_their_labels_but_still_count() {
+    async fn excess_clients_lose_their_labels_one_by_one_but_still_count() {
         let top = Top::new();
         (0..1000).for_each(|address| get(&top, address, "fleet", "k"));
         (0..1000).for_each(|number| get(&top, 1, &number.to_string(), "k"));
-        get(&top, 2000, "fleet", "k");
+        (2..1002).for_each(|address| get(&top, address, "late", "k"));
+        for number in 0..1000 {
+            let labels = Labels { principal: Some(number.to_string()), ..Labels::default() };
+            top.add(labels, Keys::Unknown, Totals { requests: 1, ..Totals::default() });
+        }
 
         let report = top.report();
-        assert_eq!((report.usage.len(), requests(&report)), (ENTRIES_MAX + 1, 2001));
-        let without_address = |collection: Option<&str>| {
-            let mut entries = report.usage.iter().filter(|entry| entry.labels.address.is_none());
-            let entry = entries.find(|entry| entry.labels.collection.as_deref() == collection);
-            entry.unwrap().totals.requests
-        };
-        assert_eq!(without_address(Some("fleet")), 1001 - 384);
-        assert_eq!(without_address(None), 1000 - 127);
+        assert_eq!((report.usage.len(), requests(&report)), (ENTRIES_MAX + 1, 4000));
+        let sums = report.usage.iter().filter(|entry| entry.totals.requests > 1).map(|entry| {
+            let activity::Labels { principal, address, collection, .. } = &entry.labels;
+            (principal.is_some(), address.as_deref(), collection.as_deref(), entry.totals.requests)
+        });
+        let expected = [
+            (false, None, None, 1000 - 31),
+            (true, None, None, 1000 - 47),
+            (true, None, Some("fleet"), 1000 - 384),
+            (true, Some("0.0.0.1"), None, 1000 - 47),
+        ];
+        assert_eq!(sums.collect::<Vec<_>>(), expected);
     }
 
     #[tokio::test(start_paused = true)]
