@@ -78,6 +78,7 @@ pub(crate) struct ServerState {
     /// The requests for rows that failed through no fault of their client.
     pub(crate) failed_row_requests: Counter,
     pub(crate) failures_log: Throttle,
+    pub(crate) overrides_log: Throttle,
     /// Permits for calls to the service.
     pub(crate) permits: PerPool<Arc<Semaphore>>,
     /// Permits for gRPC streams.
@@ -130,6 +131,7 @@ impl ServerState {
             started: Instant::now(),
             failed_row_requests: Counter::default(),
             failures_log: Throttle::default(),
+            overrides_log: Throttle::default(),
             permits: permits_per_pool(options.requests_max),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
             watch_streams: permits_per_pool(options.watches_max),

@@ -1,6 +1,6 @@
 //! Serves `/v1/top`, `/v1/slow` and `/v1/log`. None of them needs a majority.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::activity::{LOG_OVERRIDE_MAX, LogLevel, LogOverridden, LogOverride, NodeReport, Reports};
 use api::service::{Consistency, PeerReport, Topic};
@@ -55,14 +55,17 @@ pub(crate) async fn override_log(mut request: Request<'_>) -> Result<Reply, Http
 
     let state = request.state();
     state.activity.settings.set(change);
-    warn!(
-        principal,
-        address = %request.guard.identity.credentials.address,
-        log_level = change.level.map(LogLevel::name),
-        slow_request_ms = change.slow_request_ms,
-        for_ms = change.for_ms,
-        "the log settings were changed"
-    );
+    if let Some(left_out) = state.overrides_log.pass(Instant::now()) {
+        warn!(
+            principal,
+            address = %request.guard.identity.credentials.address,
+            log_level = change.level.map(LogLevel::name),
+            slow_request_ms = change.slow_request_ms,
+            for_ms = change.for_ms,
+            left_out,
+            "the log settings were changed"
+        );
+    }
     Ok(Reply::json(&LogOverridden { node: state.options.node.clone() }).private())
 }
 

@@ -15,6 +15,9 @@ const OWN_TARGETS: [&str; 7] =
 /// Clients cause debug and trace lines, and must not fill the disk with them.
 const DEBUG_LINES_PER_SECOND: u32 = 100;
 
+/// Lines about clients stop at this count, which leaves room for the rare ones about the cluster.
+const CLIENT_LINES_PER_SECOND: u32 = 90;
+
 /// Returns the filter for a valid `log.level`, with another level for rdb's own crates.
 pub(super) fn filter(configured: &str, own_level: Option<LogLevel>) -> EnvFilter {
     let mut directives = vec![configured.to_owned()];
@@ -37,13 +40,17 @@ struct Second {
 }
 
 impl DebugLimit {
-    fn admit(&self, now: Instant) -> bool {
+    fn admit(&self, target: &str, now: Instant) -> bool {
         let mut current = self.current.lock();
         current.take_if(|second| now.duration_since(second.start) >= Duration::from_secs(1));
 
         let second = current.get_or_insert(Second { start: now, lines: 0 });
-        second.lines = second.lines.saturating_add(1);
-        second.lines <= DEBUG_LINES_PER_SECOND
+        let is_about_client = target.starts_with("server::");
+        let lines_max =
+            if is_about_client { CLIENT_LINES_PER_SECOND } else { DEBUG_LINES_PER_SECOND };
+        let has_room = second.lines < lines_max;
+        second.lines += u32::from(has_room);
+        has_room
     }
 }
 
@@ -51,7 +58,7 @@ impl<S: Subscriber> Layer<S> for DebugLimit {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let line = event.metadata();
         let is_own = OWN_TARGETS.iter().any(|target| line.target().starts_with(target));
-        !is_own || *line.level() <= Level::INFO || self.admit(Instant::now())
+        !is_own || *line.level() <= Level::INFO || self.admit(line.target(), Instant::now())
     }
 }
 
@@ -79,7 +86,9 @@ mod tests {
     fn a_hundred_debug_lines_pass_in_each_second() {
         let limit = DebugLimit::default();
         let start = Instant::now();
-        let passed = (0..3000).filter(|ms| limit.admit(start + Duration::from_millis(*ms)));
-        assert_eq!(passed.count(), 300);
+        for now in [start, start + Duration::from_secs(1)] {
+            let passed = |target| (0..1000).filter(|_| limit.admit(target, now)).count();
+            assert_eq!([passed("server::activity"), passed("raft::request")], [90, 10]);
+        }
     }
 }
