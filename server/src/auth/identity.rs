@@ -111,7 +111,11 @@ impl Identity {
             Enforcement::Pending if self.credentials.operator().is_some() => {
                 Ok(Some(Arc::default()))
             }
-            Enforcement::Pending => not_ready("it is catching up on roles and tokens".to_owned()),
+            Enforcement::Pending => {
+                let reason = "it is catching up on roles and tokens, and until then accepts only \
+                              the operator's certificate";
+                not_ready(reason.to_owned())
+            }
             Enforcement::Unknown => not_ready(service.status().reason.unwrap_or_default()),
         }
     }
