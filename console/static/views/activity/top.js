@@ -20,8 +20,8 @@ const TOTALS = ["duration_ms", "requests", "errors", "rows", "bytes_in", "bytes_
 const clientId = ({ principal, address, collection, op }) =>
   JSON.stringify([principal, address, collection, op]);
 
-/** @param {HotKey} hot */
-const keyId = ({ collection, key, encoding }) => JSON.stringify([collection, key, encoding]);
+/** @param {HotKey & { rank?: number }} hot */
+const keyId = (hot) => JSON.stringify([hot.collection, hot.key, hot.encoding, hot.rank]);
 
 /** @param {Reports<TopReport>} top */
 export function clientCard(top) {
@@ -49,7 +49,7 @@ export function clientCard(top) {
 
 /** @param {Reports<TopReport>} top */
 export function hotKeyCard(top) {
-  const keys = sumRates(top, (report) => report.keys, keyId, ["requests"]);
+  const keys = sumRates(top, rankedKeys, keyId, ["requests"]);
   if (keys.length === 0) return null;
 
   keys.sort((left, right) => right.requests - left.requests);
@@ -60,6 +60,17 @@ export function hotKeyCard(top) {
   ]);
   const hint = h("small", {}, "Estimated from a sample");
   return card({ id: "hot-keys", title: "Hottest keys", actions: hint }, rows);
+}
+
+/**
+ * Long keys may look the same once they are cut, and must not add up to one hot key.
+ * @param {TopReport} report
+ */
+function rankedKeys({ keys }) {
+  return keys.map((hot, index) => {
+    const namesakes = keys.slice(0, index).filter((other) => keyId(other) === keyId(hot));
+    return { ...hot, rank: namesakes.length };
+  });
 }
 
 /**
