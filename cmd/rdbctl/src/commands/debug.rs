@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 
 use super::du::overview;
 use crate::context::Connection;
-use crate::error::{CommandError, error_reason, failed, nothing_written, read_error};
+use crate::error::{CommandError, error_reason, failed, nothing_written, read_error, usage};
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 
@@ -56,6 +56,10 @@ struct Bundle {
 
 pub(super) async fn run(connection: &Connection, args: &DebugArgs) -> Result<Output, CommandError> {
     let file = args.file.to_string_lossy();
+    if file == "-" {
+        return Err(usage("debug cannot write to stdout".to_owned(), "give the name of a file"));
+    }
+
     let cannot_write =
         |error: io::Error| failed(&format!("cannot write {file}: {error}"), "choose another file");
     // In an outage, collecting takes a whole timeout, so a wrong path fails before that.
@@ -88,7 +92,7 @@ pub(super) async fn run(connection: &Connection, args: &DebugArgs) -> Result<Out
     Ok(Output::raw_if_plain(text, connection.format()))
 }
 
-/// Requests all parts at once, so that they describe the same moment and share one timeout.
+/// Requests all parts at once, so that they describe the same moment.
 async fn collect(connection: &Connection, args: &DebugArgs) -> Bundle {
     let mut progress = output::progress(connection.verbosity);
     progress.update("collecting reports");

@@ -43,8 +43,8 @@ pub(super) struct DuArgs {
     /// Text that separates the levels of a key.
     #[arg(long, value_name = "TEXT", default_value = "/", requires = "collection")]
     delimiter: OsString,
-    /// Maximum number of prefixes, and of keys.
-    #[arg(long, value_name = "N", default_value_t = 20, requires = "collection")]
+    /// Maximum number of prefixes and of keys, or of collections in the table.
+    #[arg(long, value_name = "N", default_value_t = 20)]
     #[arg(value_parser = value_parser!(u16).range(1..=10_000))]
     limit: u16,
 }
@@ -56,7 +56,7 @@ pub(super) async fn run(connection: &Connection, args: &DuArgs) -> Result<Output
             let message = "a prefix needs a collection".to_owned();
             return Err(usage(message, "use `rdbctl du COLLECTION PREFIX`"));
         }
-        return overview::run(connection).await;
+        return overview::run(connection, args.limit.into()).await;
     };
 
     let delimiter = args.prefix.escape.decode(&args.delimiter)?;
@@ -123,20 +123,21 @@ fn render(summary: &Summary, format: OutputFormat) -> String {
         return format!("{}\n", to_json(summary));
     }
 
-    let mut prefixes = Table::new(["PREFIX", "ROWS", "SIZE"]);
+    // Names come last, so that a long one does not push all sizes off the screen.
+    let mut prefixes = Table::new(["SIZE", "ROWS", "PREFIX"]);
     for (prefix, Size { rows, bytes }) in &summary.prefixes {
         let is_blank = prefix.is_empty() && format == OutputFormat::Table;
         let prefix = if is_blank { "(none)".as_bytes() } else { prefix };
         let bytes = size::shown(*bytes, format);
-        prefixes.add_bytes([prefix, rows.to_string().as_bytes(), bytes.as_bytes()]);
+        prefixes.add_bytes([bytes.as_bytes(), rows.to_string().as_bytes(), prefix]);
     }
     if format == OutputFormat::Plain {
         return prefixes.plain();
     }
 
-    let mut keys = Table::new(["KEY", "SIZE"]);
+    let mut keys = Table::new(["SIZE", "KEY"]);
     for (key, size) in &summary.keys {
-        keys.add_bytes([key, approximate(size.bytes).as_bytes()]);
+        keys.add_bytes([approximate(size.bytes).as_bytes(), key]);
     }
     let total =
         format!("total: {} rows, {}\n", summary.total.rows, approximate(summary.total.bytes));

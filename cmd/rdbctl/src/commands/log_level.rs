@@ -83,7 +83,9 @@ pub(super) async fn run(
         OutputFormat::Table if args.reset => format!("reset {}\n", changed.join(", ")),
         OutputFormat::Table => {
             let duration = cli::duration::format(args.duration.unwrap_or(LOG_OVERRIDE_DEFAULT));
-            format!("changed {} for {duration}\n", changed.join(", "))
+            let level = args.level.as_deref().unwrap_or("as configured");
+            let slow = args.slow.map_or("as configured".to_owned(), cli::duration::format);
+            format!("changed {} for {duration}: level {level}, slow {slow}\n", changed.join(", "))
         }
         OutputFormat::Plain => changed.join("\n") + "\n",
         OutputFormat::Json | OutputFormat::Ndjson => {

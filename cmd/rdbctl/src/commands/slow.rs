@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use api::activity::{Reports, SlowReport, SlowRequest};
 use api::auth::audit::time_text;
 use clap::Args;
+use clap::builder::RangedU64ValueParser;
 use client::diagnostics::Topic;
 
 use crate::context::Connection;
@@ -29,6 +30,7 @@ A range of keys is shown as START..END.")]
 pub(super) struct SlowArgs {
     /// Maximum number of requests in the table.
     #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     limit: usize,
 }
 

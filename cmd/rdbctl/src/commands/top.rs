@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::activity::{Labels, Reports, TopReport, Totals};
+use clap::builder::RangedU64ValueParser;
 use clap::{Args, ValueEnum};
 use client::diagnostics::Topic;
 
@@ -22,7 +23,7 @@ use crate::{size, value};
   rdbctl top --sort rows                  who reads the most
   rdbctl top --by key                     the hottest keys
   rdbctl top --by principal --watch       refresh every second until Ctrl-C
-  rdbctl top -o json                      the totals of each node
+  rdbctl top -o json                      all totals of each node, ungrouped
 
 The rates cover the last 10 to 20 seconds. TIME/S is the time that requests took per second, so 4.00
 means that four were running on average. It includes their waits for the disk and for other nodes.
@@ -36,6 +37,7 @@ pub(super) struct TopArgs {
     sort: Option<Order>,
     /// Maximum number of rows in the table.
     #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     limit: usize,
     #[command(flatten)]
     refresh: RefreshFlags,
@@ -54,8 +56,10 @@ enum Label {
 enum Order {
     Time,
     Requests,
+    Errors,
     Rows,
     Bytes,
+    BytesIn,
 }
 
 /// [`Totals`] per second.
@@ -89,6 +93,10 @@ pub(super) async fn run(connection: &Connection, args: &TopArgs) -> Result<Outpu
         return fetch().await.map_err(read_error);
     }
 
+    // An outage may end while the user watches, but a missing permission does not.
+    if let Err(error @ client::Error::Rejected { .. }) = fetch().await {
+        return Err(read_error(error));
+    }
     let render = async || match fetch().await {
         Ok(Output { text, note: Some(note), .. }) => format!("{text}{note}\n"),
         Ok(Output { text, .. }) => text,
@@ -148,9 +156,9 @@ fn key_table(reports: &Reports<TopReport>, limit: usize) -> Table {
     let mut rows: Vec<_> = sums.into_iter().collect();
     rows.sort_by(|(_, left), (_, right)| right.total_cmp(left));
 
-    let mut table = Table::new(["COLLECTION", "KEY", "REQUESTS/S"]);
+    let mut table = Table::new(["REQUESTS/S", "COLLECTION", "KEY"]);
     for (((collection, key), _), rate) in rows.into_iter().take(limit) {
-        table.add_bytes([collection.as_bytes(), &key, format!("{rate:.1}").as_bytes()]);
+        table.add_bytes([format!("{rate:.1}").as_bytes(), collection.as_bytes(), &key]);
     }
     table
 }
@@ -186,8 +194,10 @@ impl Rates {
         match order {
             Order::Time => self.seconds,
             Order::Requests => self.requests,
+            Order::Errors => self.errors,
             Order::Rows => self.rows,
             Order::Bytes => (self.bytes_in + self.bytes_out) as f64,
+            Order::BytesIn => self.bytes_in as f64,
         }
     }
 }
@@ -229,6 +239,6 @@ mod tests {
 
     #[test]
     fn keys_add_up_across_nodes_but_not_within_one() {
-        assert_eq!(key_table(&reports(), 20).plain(), "c\t\\xff\\n\t3.0\n".repeat(2));
+        assert_eq!(key_table(&reports(), 20).plain(), "3.0\tc\t\\xff\\n\n".repeat(2));
     }
 }

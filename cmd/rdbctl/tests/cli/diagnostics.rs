@@ -20,7 +20,7 @@ fn du_shows_keys_of_any_bytes_as_text() {
     servers.fake.plant("c", b"\xff/1", b"12");
     servers.fake.plant("c", b"\xff/2", b"12");
 
-    assert_eq!(stdout(&servers, "du c -o plain"), "\\u{1b}[2J/\t1\t16\n\\xff/\t2\t10\n");
+    assert_eq!(stdout(&servers, "du c -o plain"), "16\t1\t\\u{1b}[2J/\n10\t2\t\\xff/\n");
     let shown = stdout(&servers, "du c \\xff --escaped --limit 1 -o json");
     let expected = json!({
         "rows": 2,
@@ -38,7 +38,7 @@ fn du_counts_each_row_once_if_its_revision_is_compacted() {
     (0..rows).for_each(|row| servers.fake.plant("c", format!("a/{row:06}").as_bytes(), b""));
     servers.fake.plan([Fault::Smooth, Fault::Fail(RequestError::Compacted { oldest: Some(9) })]);
 
-    assert_eq!(stdout(&servers, "du c a -o plain"), format!("a/\t{rows}\t{}\n", 8 * rows));
+    assert_eq!(stdout(&servers, "du c a -o plain"), format!("{}\t{rows}\ta/\n", 8 * rows));
     assert_eq!(servers.fake.calls(), 3);
 }
 
@@ -47,7 +47,7 @@ fn log_level_changes_every_endpoint_and_warns_of_a_dead_one() {
     let servers = Servers::open(2);
     let dead = unused_address();
     let (code, out, err) = run(&servers, &format!("log-level debug --slow 0s --for 1h -e {dead}"));
-    assert_eq!((code, out.as_str()), (0, "changed n0, n1 for 1h\n"));
+    assert_eq!((code, out.as_str()), (0, "changed n0, n1 for 1h: level debug, slow 0ms\n"));
     assert!(err.contains(&format!("{dead} did not confirm")), "{err}");
     assert!(stdout(&servers, "log-level -o plain").contains("\tdebug\toff\t"));
 

@@ -58,11 +58,21 @@ struct Statuses {
 }
 
 /// Prints whatever is available, because a full disk may have stopped most nodes.
-pub(super) async fn run(connection: &Connection) -> Result<Output, CommandError> {
-    let overview = fetch(connection).await.map_err(read_error)?;
-    let mut output = Output::from(overview.render(connection.format()));
+pub(super) async fn run(connection: &Connection, limit: usize) -> Result<Output, CommandError> {
+    let mut overview = fetch(connection).await.map_err(read_error)?;
+    let mut note = None;
+    if let Some(collections) = &mut overview.collections
+        && collections.len() > limit
+        && connection.format() == OutputFormat::Table
+    {
+        note = Some(format!("note: raise --limit to see all {} collections", collections.len()));
+        collections.truncate(limit);
+    }
+
+    let mut output = Output { note, ..overview.render(connection.format()).into() };
     if let Some(error) = overview.failures.into_iter().next() {
         output::note(format!("warning: some sizes are missing: {}", error_reason(&error)));
+        output::note("hint: those of collections need a majority; see `rdbctl status`");
         output.exit = read_error(error).exit;
     }
     Ok(output)
@@ -135,12 +145,14 @@ fn is_expected(error: &Error) -> bool {
 impl From<&Status> for NodeSize {
     fn from(status: &Status) -> Self {
         let states = status.groups.iter().filter_map(|group| group.state_bytes);
+        // A node that has not opened its groups knows neither size.
+        let state_bytes = states.reduce(u64::saturating_add);
         let snapshots = status.groups.iter().filter_map(|group| group.snapshot.as_ref());
         Self {
             name: status.node.clone(),
             log_bytes: status.storage.as_ref().and_then(|storage| storage.log_bytes),
-            state_bytes: states.reduce(u64::saturating_add),
-            snapshot_bytes: Some(snapshots.map(|snapshot| snapshot.bytes).sum()),
+            state_bytes,
+            snapshot_bytes: state_bytes.map(|_| snapshots.map(|snapshot| snapshot.bytes).sum()),
             free_bytes: status.storage.as_ref().map(|storage| storage.free_bytes),
         }
     }
