@@ -76,7 +76,7 @@ struct Candidate {
 /// that the folder of one cluster can be listed too.
 pub async fn list(from: &dyn Destination, cluster: Option<ClusterId>) -> Result<Listing, Error> {
     let mut listing = Listing::default();
-    let mut folders = Vec::from_iter(cluster.map(|cluster| cluster.to_string()));
+    let mut folders: Vec<_> = cluster.iter().map(ToString::to_string).collect();
     if cluster.is_none() {
         folders = listing.add_folder(from, "").await?;
         folders.retain(|name| name.parse::<ClusterId>().is_ok());
@@ -143,8 +143,8 @@ impl Listing {
         let children = step("list", from, folder, from.list(folder)).await?;
         let candidates = self.pair_files(folder, &children.files);
         for batch in candidates.chunks(CONCURRENT_READS) {
-            let reads = join_all(Vec::from_iter(batch.iter().map(|file| file.read(from))));
-            let results = reads.await;
+            let reads: Vec<_> = batch.iter().map(|file| file.read(from)).collect();
+            let results = join_all(reads).await;
             for (candidate, result) in batch.iter().zip(results) {
                 match result {
                     Ok(stored) => self.backups.push(stored),
@@ -157,7 +157,7 @@ impl Listing {
 
     /// Returns the backups that have a record, oldest first, and adds the other files.
     fn pair_files(&mut self, folder: &str, files: &[FileInfo]) -> Vec<Candidate> {
-        let files = BTreeMap::from_iter(files.iter().map(|file| (file.name.as_str(), file)));
+        let files: BTreeMap<_, _> = files.iter().map(|file| (file.name.as_str(), file)).collect();
         let has_record = |name: &str| {
             time_in_name(name).is_some() && files.contains_key(record_key(name).as_str())
         };

@@ -26,10 +26,13 @@ impl Retention {
     /// Returns the backups to delete now that `newest` is complete, oldest first. Manual backups,
     /// those of other clusters, and those dated after `newest` are neither counted nor returned.
     pub fn expired<'a>(&self, backups: &'a [Stored], newest: &Stored) -> Vec<&'a Stored> {
-        let mut series = Vec::from_iter(backups.iter().filter(|backup| {
-            let is_own = backup.record.scheduled && backup.cluster() == newest.cluster();
-            is_own && backup.order() <= newest.order()
-        }));
+        let mut series: Vec<_> = backups
+            .iter()
+            .filter(|backup| {
+                let is_own = backup.record.scheduled && backup.cluster() == newest.cluster();
+                is_own && backup.order() <= newest.order()
+            })
+            .collect();
         series.sort_by(|a, b| a.order().cmp(&b.order()));
         // If the new backup has vanished, nothing replaces the old ones.
         if series.last() != Some(&newest) {
@@ -37,7 +40,7 @@ impl Retention {
         }
         let days = series.chunk_by(|a, b| a.taken_ms() / DAY_MS == b.taken_ms() / DAY_MS);
         let daily = days.rev().take(self.keep_daily).filter_map(|day| day.first().copied());
-        let daily = BTreeSet::from_iter(daily.map(Stored::name));
+        let daily: BTreeSet<_> = daily.map(Stored::name).collect();
         series.truncate(series.len().saturating_sub(self.keep_last.max(1)));
         series.retain(|backup| !daily.contains(backup.name()));
         series

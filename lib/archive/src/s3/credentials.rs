@@ -113,7 +113,7 @@ impl Keys {
 /// Removes the quotes around a value, and a comment after it.
 fn unquote(value: &str) -> &str {
     let comments = value.match_indices(" #").chain(value.match_indices("\t#"));
-    let mut ends = Vec::from_iter(comments.map(|(start, _)| start).chain([value.len()]));
+    let mut ends: Vec<_> = comments.map(|(start, _)| start).chain([value.len()]).collect();
     ends.sort_unstable();
 
     // Within quotes, `#` starts no comment.

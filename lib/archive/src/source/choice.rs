@@ -48,7 +48,7 @@ pub(super) fn candidates(
         rows: Some(backup.record.summary.rows),
         key: backup.key,
     });
-    let mut all = Vec::from_iter(broken.chain(complete));
+    let mut all: Vec<_> = broken.chain(complete).collect();
 
     // A file that is older than a recorded backup of its own cluster need not be opened.
     let is_superseded = |file: &Unrecorded| {
@@ -153,14 +153,17 @@ pub(super) fn newest_by_cluster(all: &[Candidate]) -> BTreeMap<ClusterId, &Candi
 }
 
 fn require_one_cluster(all: &[Candidate], location: &Location) -> Result<(), Error> {
-    let clusters = Vec::from_iter(newest_by_cluster(all).into_iter().map(|(cluster, backup)| {
-        let content = match (&backup.id, backup.rows) {
-            (Err(_), _) => "unusable, ".to_owned(),
-            (Ok(_), Some(rows)) => format!("{rows} rows "),
-            (Ok(_), None) => format!("{} ", backup.key),
-        };
-        format!("{cluster} ({content}as of {})", time_text(backup.taken_ms))
-    }));
+    let clusters: Vec<_> = newest_by_cluster(all)
+        .into_iter()
+        .map(|(cluster, backup)| {
+            let content = match (&backup.id, backup.rows) {
+                (Err(_), _) => "unusable, ".to_owned(),
+                (Ok(_), Some(rows)) => format!("{rows} rows "),
+                (Ok(_), None) => format!("{} ", backup.key),
+            };
+            format!("{cluster} ({content}as of {})", time_text(backup.taken_ms))
+        })
+        .collect();
     if clusters.len() <= 1 {
         return Ok(());
     }
