@@ -27,11 +27,11 @@ impl Recipient {
         match self.0 {
             PublicKey::X25519(_) => {
                 let key = age::x25519::Identity::generate();
-                (Self(PublicKey::X25519(key.to_public())), Identities::of(key))
+                (Self(PublicKey::X25519(key.to_public())), Identities::from_key(key))
             }
             PublicKey::PostQuantum(_) => {
                 let key = age::pq::Identity::generate();
-                (Self(PublicKey::PostQuantum(Box::new(key.to_public()))), Identities::of(key))
+                (Self(PublicKey::PostQuantum(Box::new(key.to_public()))), Identities::from_key(key))
             }
         }
     }

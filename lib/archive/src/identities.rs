@@ -50,7 +50,7 @@ impl Identities {
         Ok(Self(keys))
     }
 
-    pub(crate) fn of(key: impl Identity + Send + Sync + 'static) -> Self {
+    pub(crate) fn from_key(key: impl Identity + Send + Sync + 'static) -> Self {
         Self(vec![Arc::new(key)])
     }
 

@@ -60,7 +60,9 @@ pub(super) fn candidates(
     };
     let mut files = listing.unrecorded;
     files.retain(|file| options.resumed.is_some() || !is_superseded(file));
-    all.extend(files.into_iter().filter_map(|file| Candidate::of_file(manifest(&file.key), file)));
+    all.extend(
+        files.into_iter().filter_map(|file| Candidate::from_file(manifest(&file.key), file)),
+    );
 
     // Of several copies, the one with a record comes last.
     all.sort_by_key(|backup| (backup.taken_ms, backup.id.is_ok(), backup.rows));
@@ -69,7 +71,7 @@ pub(super) fn candidates(
 
 impl Candidate {
     /// Returns `None` for a file that has neither the name nor the content of one of our backups.
-    fn of_file(manifest: Result<Manifest, Error>, file: Unrecorded) -> Option<Self> {
+    fn from_file(manifest: Result<Manifest, Error>, file: Unrecorded) -> Option<Self> {
         let is_foreign = |error: &Error| {
             let is_unread = matches!(error.kind(), ErrorKind::Identity | ErrorKind::Denied);
             (!file.has_backup_suffix() && !is_unread)
