@@ -82,6 +82,7 @@ pub async fn list(from: &dyn Destination, cluster: Option<ClusterId>) -> Result<
         folders.retain(|name| name.parse::<ClusterId>().is_ok());
         folders.sort();
     }
+
     for folder in folders {
         listing.add_folder(from, &folder).await?;
     }

@@ -116,6 +116,7 @@ impl Policies {
                 conflicts.push(format!("{node} has an unreadable {}", file_name(node)));
                 continue;
             };
+
             if policy.retention != self.own.retention {
                 conflicts.push(match policy.retention {
                     None => format!("{node} has backup.prune = false"),
@@ -125,6 +126,7 @@ impl Policies {
                     ),
                 });
             }
+
             if policy.recipients != self.own.recipients {
                 let which = if policy.recipients.is_empty() { "no" } else { "other" };
                 conflicts.push(format!("{node} has {which} backup.recipients"));

@@ -34,13 +34,16 @@ impl Retention {
             })
             .collect();
         series.sort_by(|a, b| a.order().cmp(&b.order()));
+
         // If the new backup has vanished, nothing replaces the old ones.
         if series.last() != Some(&newest) {
             return Vec::new();
         }
+
         let days = series.chunk_by(|a, b| a.taken_ms() / DAY_MS == b.taken_ms() / DAY_MS);
         let daily = days.rev().take(self.keep_daily).filter_map(|day| day.first().copied());
         let daily: BTreeSet<_> = daily.map(Stored::name).collect();
+
         series.truncate(series.len().saturating_sub(self.keep_last.max(1)));
         series.retain(|backup| !daily.contains(backup.name()));
         series

@@ -81,6 +81,7 @@ impl S3Options {
         if self.region.is_empty() || !self.region.chars().all(is_allowed) {
             return Err(Error::invalid("the S3 region must be a name like us-east-1"));
         }
+
         let retry = RetryConfig {
             max_retries: RETRIES_MAX,
             retry_timeout: RETRY_TIME,
@@ -130,17 +131,20 @@ impl S3Options {
     pub(super) fn http_client(&self, bucket: &str) -> Result<reqwest::Client, Error> {
         #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
         let _set_already = rustls::crypto::ring::default_provider().install_default();
+
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("rdb/", env!("CARGO_PKG_VERSION")))
             .http1_only()
             .redirect(Policy::none())
             .connect_timeout(CONNECT_TIMEOUT);
+
         let endpoint = self.endpoint.as_ref();
         if endpoint.is_some_and(Endpoint::is_loopback) {
             // Not every resolver knows that the names below `localhost` are loopback too.
             let loopback = (Ipv4Addr::LOCALHOST, 0).into();
             builder = builder.no_proxy().resolve(&format!("{bucket}.localhost"), loopback);
         }
+
         if let Some(ca) = &self.ca {
             let in_file = |error: Error| error.during("read the S3 CA", ca.display());
             builder = builder.tls_backend_preconfigured(tls::trusting(ca).map_err(in_file)?);
@@ -150,6 +154,7 @@ impl S3Options {
             // Nothing uses TLS, so the system need not have root certificates.
             builder = builder.tls_certs_only([]);
         }
+
         builder.build().map_err(|error| {
             let cause = std::error::Error::source(&error).unwrap_or(&error);
             Error::invalid(format!("cannot set up TLS for S3: {cause}"))
