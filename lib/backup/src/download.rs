@@ -90,9 +90,9 @@ where
         if position.read_at.elapsed() >= self.idle_max {
             return Vec::new();
         }
-        let by_node = position.open.iter().map(|(spool, _)| (spool.node, *spool));
-        let spools = BTreeMap::from_iter(by_node).into_values();
-        spools.map(|spool| (self.fetch)(spool, u64::MAX)).collect()
+        let by_node: BTreeMap<_, _> =
+            position.open.iter().map(|(spool, _)| (spool.node, *spool)).collect();
+        by_node.into_values().map(|spool| (self.fetch)(spool, u64::MAX)).collect()
     }
 }
 

@@ -83,7 +83,7 @@ impl<R: BufRead> Reader<R> {
 
     fn open_with(mut from: R, check: Check) -> Result<Self, Error> {
         let start = from.fill_buf().map_err(unreadable)?;
-        if !start.iter().zip(GZIP).all(|(byte, its)| *byte == its) {
+        if !start.iter().zip(GZIP).all(|(byte, expected)| *byte == expected) {
             return Err(identify(start));
         }
 

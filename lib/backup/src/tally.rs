@@ -21,18 +21,25 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(crate) fn new(manifest: &Manifest, extension: Option<&Extension>) -> Result<Self, Error> {
-        let names = BTreeSet::from_iter(manifest.collections.iter().map(|it| &it.name));
-        let mut configured = extension.into_iter().flat_map(|it| it.settings.keys());
+        let names: BTreeSet<_> =
+            manifest.collections.iter().map(|collection| &collection.name).collect();
+        let mut configured = extension.into_iter().flat_map(|extension| extension.settings.keys());
         if let Some(name) = configured.find(|name| !names.contains(name)) {
             return Err(damaged(format!("collection {name:?} is not in the manifest")));
         }
         let Manifest { id, cluster, taken_ms, .. } = *manifest;
-        let (auth_enabled, collections) = (manifest.switch.is_some(), manifest.collections.len());
-        let format = if extension.is_some() { 2 } else { 1 };
-        let empty = Summary::default();
+        let summary = Summary {
+            id,
+            format: if extension.is_some() { 2 } else { 1 },
+            cluster,
+            taken_ms,
+            auth_enabled: manifest.switch.is_some(),
+            collections: manifest.collections.len(),
+            ..Summary::default()
+        };
         Ok(Self {
-            summary: Summary { id, format, cluster, taken_ms, auth_enabled, collections, ..empty },
-            collections: manifest.collections.iter().map(|it| it.id).collect(),
+            summary,
+            collections: manifest.collections.iter().map(|collection| collection.id).collect(),
             open: BTreeMap::new(),
             unended: ShardSet::ALL,
         })
@@ -54,21 +61,24 @@ impl Tally {
     }
 
     pub(crate) fn finish(&self) -> Result<Summary, Error> {
-        match self.unended.is_empty() {
-            true => Ok(self.summary.clone()),
-            false => Err(damaged(format!("shards {} are missing", self.unended))),
+        if !self.unended.is_empty() {
+            return Err(damaged(format!("shards {} are missing", self.unended)));
         }
+        Ok(self.summary.clone())
     }
 
     fn row(&mut self, row: &MovedRow) -> Result<(), Error> {
         let (shard, collection, key) = row.place().ok_or_else(|| damaged("a key is too short"))?;
         self.is_open(shard)?;
-        let (kind, collection) = (collection.kind(), collection.base());
+        let kind = collection.kind();
+        let collection = collection.base();
         if !self.collections.contains(&collection.0) {
             return Err(damaged(format!("collection {collection} is not in the manifest")));
         }
-        let (size, bytes) = (self.open.entry(shard).or_default(), key.len() + row.value.len());
-        (size.rows, size.bytes) = (size.rows + 1, size.bytes + bytes as u64);
+        let size = self.open.entry(shard).or_default();
+        let bytes = key.len() + row.value.len();
+        size.rows += 1;
+        size.bytes += bytes as u64;
         match kind {
             Some(RowKind::User) => {
                 self.summary.rows += 1;
@@ -84,18 +94,19 @@ impl Tally {
     fn end(&mut self, end: &End) -> Result<(), Error> {
         let [(shard, _)] = end.sequences[..] else { return Err(damaged("invalid end of shard")) };
         self.is_open(shard)?;
-        self.unended = self.unended - ShardSet::from_iter([shard]);
-        let counted: Size = end.counts.iter().map(|it| it.1).sum();
-        match self.open.remove(&shard).unwrap_or_default() == counted {
-            true => Ok(()),
-            false => Err(damaged(format!("shard {shard} has too few or too many rows"))),
+        let ended: ShardSet = [shard].into_iter().collect();
+        self.unended = self.unended - ended;
+        let counted: Size = end.counts.iter().map(|(_, size, _)| *size).sum();
+        if self.open.remove(&shard).unwrap_or_default() != counted {
+            return Err(damaged(format!("shard {shard} has too few or too many rows")));
         }
+        Ok(())
     }
 
     fn is_open(&self, shard: ShardId) -> Result<(), Error> {
-        match self.unended.contains(shard) {
-            true => Ok(()),
-            false => Err(damaged(format!("shard {shard} appears twice or does not exist"))),
+        if !self.unended.contains(shard) {
+            return Err(damaged(format!("shard {shard} appears twice or does not exist")));
         }
+        Ok(())
     }
 }

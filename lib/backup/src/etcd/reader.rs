@@ -108,7 +108,7 @@ impl Snapshot {
             }
         }
         let Replay { revision, has_auth, keys, leases } = replay;
-        let mut records = Vec::from_iter(keys.into_values());
+        let mut records: Vec<_> = keys.into_values().collect();
         let detach = |record: &mut Record| record.lease.take_if(|id| !leases.contains_key(id));
         let orphans = records.iter_mut().filter_map(detach).count();
         // An etcd that was never written is at revision 1.
