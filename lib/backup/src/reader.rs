@@ -100,6 +100,7 @@ impl<R: BufRead> Reader<R> {
             [2] => true,
             [other] => return Err(Error::Format(other)),
         };
+
         let manifest = serde_json::from_slice(&stream.frame()?).map_err(damaged)?;
         let extension =
             is_extended.then(|| serde_json::from_slice(&stream.frame()?).map_err(damaged));

@@ -27,6 +27,7 @@ impl Tally {
         if let Some(name) = configured.find(|name| !names.contains(name)) {
             return Err(damaged(format!("collection {name:?} is not in the manifest")));
         }
+
         let Manifest { id, cluster, taken_ms, .. } = *manifest;
         let summary = Summary {
             id,
@@ -75,10 +76,12 @@ impl Tally {
         if !self.collections.contains(&collection.0) {
             return Err(damaged(format!("collection {collection} is not in the manifest")));
         }
+
         let size = self.open.entry(shard).or_default();
         let bytes = key.len() + row.value.len();
         size.rows += 1;
         size.bytes += bytes as u64;
+
         match kind {
             Some(RowKind::User) => {
                 self.summary.rows += 1;

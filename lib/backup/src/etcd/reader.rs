@@ -86,10 +86,12 @@ impl Snapshot {
         if has_digest {
             verify_digest(&mut file, length - DIGEST_BYTES)?;
         }
+
         let reader = bbolt::Reader::open(&mut file, length)?;
         if !has_digest && trailer_bytes != 0 {
             return Err(damaged("it is truncated or has extra bytes, so it ends in no SHA-256"));
         }
+
         let transaction = reader.transaction();
         let mut replay = Replay::default();
         let visited = reader.visit(|entry| {
@@ -99,6 +101,7 @@ impl Snapshot {
                 damaged(format!("the bucket `{bucket}` has an invalid record at byte {offset}"))
             })
         });
+
         // A change explains any damage that was found.
         check_transaction(file, transaction)?;
         let buckets = visited?;
@@ -107,10 +110,12 @@ impl Snapshot {
                 return Err(damaged(format!("it lacks etcd's bucket `{}`", name.escape_ascii())));
             }
         }
+
         let Replay { revision, has_auth, keys, leases } = replay;
         let mut records: Vec<_> = keys.into_values().collect();
         let detach = |record: &mut Record| record.lease.take_if(|id| !leases.contains_key(id));
         let orphans = records.iter_mut().filter_map(detach).count();
+
         // An etcd that was never written is at revision 1.
         Ok(Self {
             revision: revision.max(1),
@@ -145,6 +150,7 @@ impl Snapshot {
                 break;
             }
         }
+
         check_transaction(file, self.transaction).map(|()| page)
     }
 }
@@ -179,6 +185,7 @@ impl Replay {
         if entry.value.is_empty() && marker.is_empty() {
             return Some(());
         }
+
         let pair = KeyValue::decode(entry.value).ok().filter(|pair| !pair.key.is_empty())?;
         let is_valid_put = pair.mod_revision == revision.cast_signed()
             && (1..=pair.mod_revision).contains(&pair.create_revision)
