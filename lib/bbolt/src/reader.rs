@@ -62,9 +62,12 @@ impl<R: Read + Seek> Reader<R> {
     ///
     /// Both must be valid. bbolt falls back to the other one, but that may lose a transaction.
     pub fn open(mut from: R, length: u64) -> Result<Self, Error> {
-        let require = |expected| match length < expected {
-            true => Err(Error::Truncated { found: length, expected }),
-            false => Ok(()),
+        let require = |expected| {
+            if length < expected {
+                Err(Error::Truncated { found: length, expected })
+            } else {
+                Ok(())
+            }
         };
         let mut read_meta = |page, offset| {
             require(offset + META_BYTES as u64)?;
@@ -183,8 +186,8 @@ impl<R: Read + Seek> Reader<R> {
         }
         let mut table = vec![0; table_bytes];
         self.from.read_exact(&mut table)?;
-        let elements = table.as_chunks().0.iter().map(|bytes| Element::decode(kind, bytes));
-        let elements = Vec::from_iter(elements);
+        let elements: Vec<_> =
+            table.as_chunks().0.iter().map(|bytes| Element::decode(kind, bytes)).collect();
         let mut data_end = data_offset;
         for (element, offset) in elements.iter().zip((table_offset..).step_by(ELEMENT_BYTES)) {
             let is_adjacent = offset + u64::from(element.distance) == data_end;
