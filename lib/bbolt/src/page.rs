@@ -36,7 +36,7 @@ pub const SIGNATURE_BYTES: usize = HEADER_BYTES + 4;
 /// number is enough, so that a file is still recognized if one of them is damaged.
 pub fn has_signature(start: &[u8]) -> bool {
     start.split_first_chunk().is_some_and(|(header, mut rest)| {
-        Header::decode(header) == Header::of_meta(0) || rest.try_get_u32_le() == Ok(MAGIC)
+        Header::decode(header) == Header::for_meta(0) || rest.try_get_u32_le() == Ok(MAGIC)
     })
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    fn of_meta(page: u64) -> Self {
+    fn for_meta(page: u64) -> Self {
         Self { page, kind: META, elements: 0, overflow: 0 }
     }
 
@@ -147,7 +147,7 @@ impl Meta {
         for field in [self.root, 0, NO_FREE_LIST, self.pages, self.transaction] {
             fields.put_u64_le(field);
         }
-        Header::of_meta(self.transaction % META_PAGES).encode(to);
+        Header::for_meta(self.transaction % META_PAGES).encode(to);
         to.put_slice(&fields);
         to.put_u64_le(fnv1a(&fields));
         to.put_bytes(0, self.page_bytes as usize - META_BYTES);
