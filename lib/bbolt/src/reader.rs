@@ -73,6 +73,7 @@ impl<R: Read + Seek> Reader<R> {
             require(offset + META_BYTES as u64)?;
             Meta::decode(&read_at(&mut from, offset)?).map_err(|problem| damaged(page, problem))
         };
+
         let first = read_meta(0, 0)?;
         let second = read_meta(1, first.page_bytes.into())?;
         let meta = if second.transaction > first.transaction { second } else { first };
@@ -110,21 +111,26 @@ impl<R: Read + Seek> Reader<R> {
         if node.elements.is_empty() && (depth > 0 || node.kind == BRANCH) {
             return fail("is empty");
         }
+
         let mut data = &node.data[..];
         for element in &node.elements {
             let (key, rest) = data.split_at(element.key_bytes as usize);
             let offset = node.data_offset + (node.data.len() - rest.len()) as u64;
             let (value, rest) = rest.split_at(element.value_bytes as usize);
             data = rest;
+
             if *key < *walk.lowest {
                 return fail("has a key out of order");
             }
             key.clone_into(&mut walk.lowest);
+
             if node.kind == BRANCH {
                 let child = self.read_page(element.child)?;
                 self.descend(&child, depth + 1, walk, visit)?;
                 continue;
             }
+
+            // A branch's key may recur in its child, but the key after a leaf's must be greater.
             walk.lowest.push(0);
             match (&walk.bucket, element.flags) {
                 (Some(bucket), 0) => visit(Entry { bucket, key, value, offset })?,
@@ -184,10 +190,12 @@ impl<R: Read + Seek> Reader<R> {
         if !matches!(kind, BRANCH | LEAF) || data_offset > end {
             return Err(damaged(page, "has an invalid header"));
         }
+
         let mut table = vec![0; table_bytes];
         self.from.read_exact(&mut table)?;
         let elements: Vec<_> =
             table.as_chunks().0.iter().map(|bytes| Element::decode(kind, bytes)).collect();
+
         let mut data_end = data_offset;
         for (element, offset) in elements.iter().zip((table_offset..).step_by(ELEMENT_BYTES)) {
             let is_adjacent = offset + u64::from(element.distance) == data_end;
@@ -196,6 +204,7 @@ impl<R: Read + Seek> Reader<R> {
                 return Err(damaged(page, "has a key or value out of bounds"));
             }
         }
+
         let mut data = vec![0; index(data_end - data_offset)];
         self.from.read_exact(&mut data)?;
         Ok(Node { page, kind, elements, data, data_offset })
