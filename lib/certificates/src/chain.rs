@@ -23,7 +23,7 @@ pub(crate) fn issuers<'c>(
     leaf: &X509Certificate<'_>,
     cas: &'c [CertificateDer<'_>],
 ) -> Vec<X509Certificate<'c>> {
-    let mut unused = Vec::from_iter(cas.iter().flat_map(x509::parse));
+    let mut unused: Vec<_> = cas.iter().flat_map(x509::parse).collect();
     let mut issuers: Vec<X509Certificate<'c>> = Vec::new();
     while !issuers.last().is_some_and(is_root) {
         let child = issuers.last().unwrap_or(leaf);

@@ -125,7 +125,8 @@ impl Credentials {
     }
 
     fn unusable(&self, source: rustls::Error) -> CertificateError {
-        let (chain, key) = (self.files.chain.display(), self.files.key.display());
+        let chain = self.files.chain.display();
+        let key = self.files.key.display();
         CertificateError(format!("cannot use {chain} with {key}: {source}"))
     }
 }

@@ -97,7 +97,7 @@ pub(crate) fn client_only_cas(
     file: &[CertificateDer<'static>],
     full: &[CertificateDer<'_>],
 ) -> Result<Vec<CertificateDer<'static>>, Unconfined> {
-    let full = Vec::from_iter(full.iter().flat_map(x509::parse));
+    let full: Vec<_> = full.iter().flat_map(x509::parse).collect();
     let listed = file.iter().map(x509::parse).collect::<Result<Vec<_>, _>>()?;
     let mut trusted = Vec::new();
     let mut intermediate = None;
