@@ -58,14 +58,14 @@ impl Credentials {
                  (CN) and as alternative name, and node as organizational unit (OU). If the \
                  nodes share it, set peer.shared_cert"
             );
-            CertificateError::of(&self.files.chain, problem)
+            CertificateError::for_file(&self.files.chain, problem)
         })
     }
 
     /// Like [`Self::check_node`], for a shared certificate and the node's `host:port`.
     pub fn check_shared(&self, name: &str, address: &str) -> Result<(), CertificateError> {
         shared::check_node(self.leaf(), name, address)
-            .map_err(|problem| CertificateError::of(&self.files.chain, problem))
+            .map_err(|problem| CertificateError::for_file(&self.files.chain, problem))
     }
 
     /// Builds a server configuration that offers these ALPN protocols, in order of preference.
@@ -74,7 +74,7 @@ impl Credentials {
         clients: Clients,
         protocols: &[&[u8]],
     ) -> Result<ServerConfig, CertificateError> {
-        let config = of_versions(ServerConfig::builder_with_provider(provider()))
+        let config = with_versions(ServerConfig::builder_with_provider(provider()))
             .with_client_cert_verifier(self.verifier(clients)?)
             .with_single_cert(self.chain.clone(), self.key.clone_key());
         let mut config = config.map_err(|source| self.unusable(source))?;
@@ -88,7 +88,7 @@ impl Credentials {
 
     /// Builds a client configuration that presents the certificate and trusts the CAs.
     pub fn client(&self, protocols: &[&[u8]]) -> Result<ClientConfig, CertificateError> {
-        let config = of_versions(ClientConfig::builder_with_provider(provider()))
+        let config = with_versions(ClientConfig::builder_with_provider(provider()))
             .with_root_certificates(Arc::clone(&self.roots))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key());
         let mut config = config.map_err(|source| self.unusable(source))?;
@@ -152,7 +152,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn of_versions<Side: ConfigSide>(
+fn with_versions<Side: ConfigSide>(
     builder: ConfigBuilder<Side, WantsVersions>,
 ) -> ConfigBuilder<Side, WantsVerifier> {
     builder.with_protocol_versions(&[&TLS13, &TLS12]).expect("ring has suites for both versions")

@@ -34,12 +34,12 @@ pub struct CertificateError(pub(crate) String);
 
 impl CertificateError {
     /// `problem` continues a sentence that begins with the path.
-    pub(crate) fn of(path: &Path, problem: impl Display) -> Self {
+    pub(crate) fn for_file(path: &Path, problem: impl Display) -> Self {
         Self(format!("{} {problem}", path.display()))
     }
 
     pub(crate) fn invalid_ca(path: &Path, problem: impl Display) -> Self {
-        Self::of(path, format!("cannot be used as a CA certificate: {problem}"))
+        Self::for_file(path, format!("cannot be used as a CA certificate: {problem}"))
     }
 }
 
@@ -70,7 +70,10 @@ impl Files {
     ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
         let Some(path) = &self.client_only_ca else { return Ok(Vec::new()) };
         trust::client_only_cas(&read_certificates(path)?, full).map_err(|reason| {
-            CertificateError::of(path, format!("cannot be trusted for clients only: {reason}"))
+            CertificateError::for_file(
+                path,
+                format!("cannot be trusted for clients only: {reason}"),
+            )
         })
     }
 }
@@ -105,7 +108,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Certif
         .map_err(|error| not_pem(path, &error))?;
     if certificates.is_empty() {
         let problem = "contains no certificate (no `BEGIN CERTIFICATE` block)";
-        return Err(CertificateError::of(path, problem));
+        return Err(CertificateError::for_file(path, problem));
     }
     Ok(certificates)
 }
@@ -120,9 +123,10 @@ fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, CertificateError> {
         )));
     }
     PrivateKeyDer::from_pem_slice(&pem).map_err(|error| match error {
-        pem::Error::NoItemsFound => {
-            CertificateError::of(path, "contains no private key (no `BEGIN ... PRIVATE KEY` block)")
-        }
+        pem::Error::NoItemsFound => CertificateError::for_file(
+            path,
+            "contains no private key (no `BEGIN ... PRIVATE KEY` block)",
+        ),
         error => not_pem(path, &error),
     })
 }
@@ -140,7 +144,7 @@ fn not_pem(path: &Path, error: &pem::Error) -> CertificateError {
         pem::Error::Base64Decode(_) => "a block is not base64",
         _ => "parsing failed",
     };
-    CertificateError::of(path, format!("is not valid PEM: {problem}"))
+    CertificateError::for_file(path, format!("is not valid PEM: {problem}"))
 }
 
 #[cfg(test)]
