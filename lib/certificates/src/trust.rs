@@ -99,6 +99,7 @@ pub(crate) fn client_only_cas(
 ) -> Result<Vec<CertificateDer<'static>>, Unconfined> {
     let full: Vec<_> = full.iter().flat_map(x509::parse).collect();
     let listed = file.iter().map(x509::parse).collect::<Result<Vec<_>, _>>()?;
+
     let mut trusted = Vec::new();
     let mut intermediate = None;
     for (der, ca) in file.iter().zip(&listed) {
@@ -108,6 +109,7 @@ pub(crate) fn client_only_cas(
         if !intermediate.is_some_and(|previous| has_signed(ca, previous)) {
             trusted.push(der.clone());
         }
+
         intermediate = (!is_root(ca)).then_some(ca);
         if intermediate.is_some() && !listed.iter().any(|issuer| has_signed(issuer, ca)) {
             return Err(Unconfined::NoIssuer { subject: ca.subject().to_string() });
