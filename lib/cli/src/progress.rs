@@ -70,7 +70,8 @@ impl Progress {
         line.clone_into(&mut self.last);
         let line = escape(line, Text::Lines);
         if self.overwrites() {
-            self.write(&String::from_iter(line.chars().take(LINE_CHARS_MAX)));
+            let truncated: String = line.chars().take(LINE_CHARS_MAX).collect();
+            self.write(&truncated);
         } else {
             self.write(&(line + "\n"));
         }

@@ -11,9 +11,10 @@ pub fn align(
     rows: impl IntoIterator<Item = impl IntoIterator<Item = String>>,
     indent: usize,
 ) -> String {
+    let header: Vec<_> = header.into_iter().collect();
     let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(Vec::from_iter(header));
-    table.add_rows(rows.into_iter().map(Vec::from_iter));
+    table.load_style(presets::NOTHING).set_header(header);
+    table.add_rows(rows.into_iter().map(|row| row.into_iter().collect::<Vec<_>>()));
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
