@@ -59,7 +59,8 @@ impl Census {
             let number = twice.first().copied().unwrap_or_default();
             return Err(Damage::Page { number, what: "on the free list twice".to_owned() });
         }
-        let (seen, last) = (self.used + self.free, self.last_page);
+        let seen = self.used + self.free;
+        let last = self.last_page;
         if seen == last.saturating_add(1) {
             return Ok((self.used, self.free));
         }

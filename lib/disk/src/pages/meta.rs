@@ -73,7 +73,7 @@ impl Tree {
 
     /// Checks that the tree has plain byte keys, as all tables and the table of tables do.
     pub(super) fn expect_plain(&self, number: u64) -> Result<(), Damage> {
-        let (pad, flags) = (self.pad, self.flags);
+        let Self { pad, flags, .. } = *self;
         expect(pad == 0 && flags == 0, number, || format!("invalid table flags {flags:#x}/{pad}"))
     }
 }
@@ -95,7 +95,8 @@ impl Meta {
         expect(own == number, number, || format!("header has page number {own}"))?;
         let header = (u16_at(page, 8), u16_at(page, 10), u32_at(page, 12));
         expect(header == (0, FLAG, 0), number, || format!("invalid meta header {header:x?}"))?;
-        let (magic, version) = (u32_at(page, 16), u32_at(page, 20));
+        let magic = u32_at(page, 16);
+        let version = u32_at(page, 20);
         expect(magic == MAGIC, number, || format!("invalid magic number {magic:#x}"))?;
         expect(version == VERSION, number, || format!("unsupported LMDB format {version}"))?;
         let address = u64_at(page, 24);
@@ -120,7 +121,8 @@ impl Meta {
         self.main.expect_plain(number)?;
         let flags = self.free.flags;
         expect(flags == NUMBER_KEYS, number, || format!("invalid free list flags {flags:#x}"))?;
-        let (map, page_bytes) = (self.map_bytes, self.page_bytes as u64);
+        let map = self.map_bytes;
+        let page_bytes = self.page_bytes as u64;
         let known = map.is_multiple_of(page_bytes) && map <= MAP_BYTES_MAX;
         expect(known, number, || format!("invalid map size {map}"))?;
         let pages = map / page_bytes;
@@ -165,7 +167,8 @@ impl Metas {
         let Self([even, odd]) = self;
         let (own, newest, older) =
             if even.transaction < odd.transaction { (1, odd, even) } else { (0, even, odd) };
-        let (last, before) = (newest.transaction, older.transaction);
+        let last = newest.transaction;
+        let before = older.transaction;
         let is_new = (last, before) == (0, 0);
         expect(is_new || newest.follows(older), own, || {
             format!("transactions {last} and {before} are not consecutive")

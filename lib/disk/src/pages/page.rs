@@ -85,7 +85,8 @@ impl<'b> Page<'b> {
             let fits = place.map(|place| std::mem::replace(place, length)) == Some(0);
             expect(fits, self.number, || format!("node {index} has invalid offset {at}"))?;
         }
-        let (mut at, mut seen) = (upper, 0);
+        let mut at = upper;
+        let mut seen = 0;
         while at < self.bytes.len() {
             let length = scratch.get(at / 2).copied().unwrap_or_default();
             expect(length > 0, self.number, || format!("no node at offset {at}"))?;
@@ -133,7 +134,8 @@ impl<'b> Page<'b> {
     /// Returns the child page of a branch node.
     pub(super) fn child(&self, index: usize) -> u64 {
         let at = self.at(index);
-        let (low, high) = (u32_at(self.bytes, at), u16_at(self.bytes, at + 4));
+        let low = u32_at(self.bytes, at);
+        let high = u16_at(self.bytes, at + 4);
         u64::from(high) << 32 | u64::from(low)
     }
 

@@ -41,7 +41,8 @@ impl<'f> Source<'f> {
         expect(number < self.pages, number, || "overflow page is past end of file".to_owned())?;
         let mut header = [0; HEADER_BYTES];
         self.read_at(number, 0, &mut header)?;
-        let (own, flags) = (u64_at(&header, 0), u16_at(&header, 10));
+        let own = u64_at(&header, 0);
+        let flags = u16_at(&header, 10);
         expect(own == number, number, || format!("header has page number {own}"))?;
         expect(flags == OVERFLOW, number, || format!("invalid overflow page flags {flags:#x}"))?;
         let pages = u64::from(u32_at(&header, 12));
