@@ -140,7 +140,7 @@ pub fn check_pinned<T>(
 /// Reads the meta pages, and fails unless they are stable and one belongs to `transaction`.
 fn read_stable_metas(file: &File, transaction: u64) -> Result<Metas, Damage> {
     let metas = Metas::read(file)?;
-    metas.of(transaction)?;
+    metas.for_transaction(transaction)?;
     if Metas::read(file)? != metas {
         return Err(Damage::File("the meta pages keep changing".to_owned()));
     }
@@ -148,7 +148,7 @@ fn read_stable_metas(file: &File, transaction: u64) -> Result<Metas, Damage> {
 }
 
 fn check_transaction(file: &File, metas: &Metas, transaction: u64) -> Result<Summary, Damage> {
-    let (own, other) = metas.of(transaction)?;
+    let (own, other) = metas.for_transaction(transaction)?;
     let checked = check_trees(file, own, &mut FreeList::new(own, other))?;
     // B4 can only be checked if no writer has changed the other meta page in the meantime.
     if Metas::read(file).is_ok_and(|again| again == *metas) {

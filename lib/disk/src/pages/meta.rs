@@ -179,7 +179,7 @@ impl Metas {
     }
 
     /// Returns the meta page of `transaction`, and the other one.
-    pub(super) fn of(&self, transaction: u64) -> Result<(&Meta, &Meta), Damage> {
+    pub(super) fn for_transaction(&self, transaction: u64) -> Result<(&Meta, &Meta), Damage> {
         let Self([even, odd]) = self;
         let (own, other) = if transaction.is_multiple_of(2) { (even, odd) } else { (odd, even) };
         expect(own.transaction == transaction, transaction % 2, || {
