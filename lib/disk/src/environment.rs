@@ -129,9 +129,11 @@ impl Environment {
             Sync::OnRequest => EnvFlags::NO_SYNC | EnvFlags::NO_READ_AHEAD,
             Sync::ReadOnly => EnvFlags::READ_ONLY,
         };
+
         if options.sync != Sync::ReadOnly {
             fs::create_dir_all(path).or_fault("create directory", path)?;
         }
+
         #[expect(unsafe_code, reason = "heed marks this unsafe because LMDB maps the file")]
         // SAFETY: `flags` holds none of the flags that let transactions race
         // (no NO_LOCK) or write through the map (no WRITE_MAP).

@@ -44,8 +44,10 @@ impl DirectoryLock {
             .truncate(false)
             .open(&path)
             .or_fault("open lock file", &path)?;
+
         let mut holder = String::new();
         file.read_to_string(&mut holder).or_fault("read lock file", &path)?;
+
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(mut held) => {
                 let write = |file: &mut File| {

@@ -38,15 +38,18 @@ impl FreeList {
         if ids.len() < ID_BYTES || !ids.len().is_multiple_of(ID_BYTES) {
             return Err(bad(format!("invalid record length {}", ids.len())));
         }
+
         let count = u64_at(ids, 0);
         let capacity = ids.len() / ID_BYTES - 1;
         let count = usize::try_from(count).ok().filter(|count| *count <= capacity);
         let Some(count) = count else { return Err(bad("the count is too large".to_owned())) };
+
         let mut above = u64::MAX;
         for index in 1..=count {
             let page = u64_at(ids, index * ID_BYTES);
             expect(page < above && page > 1, page, || format!("out of order in free list {key}"))?;
             above = page;
+
             if key == self.transaction && self.root_before == Some(page) {
                 self.root_before = None;
             }

@@ -95,14 +95,17 @@ impl Meta {
         expect(own == number, number, || format!("header has page number {own}"))?;
         let header = (u16_at(page, 8), u16_at(page, 10), u32_at(page, 12));
         expect(header == (0, FLAG, 0), number, || format!("invalid meta header {header:x?}"))?;
+
         let magic = u32_at(page, 16);
         let version = u32_at(page, 20);
         expect(magic == MAGIC, number, || format!("invalid magic number {magic:#x}"))?;
         expect(version == VERSION, number, || format!("unsupported LMDB format {version}"))?;
+
         let address = u64_at(page, 24);
         expect(address == 0, number, || format!("unexpected map address {address:#x}"))?;
         let unused = page.get(META_BYTES..).unwrap_or_default();
         expect(unused.iter().all(|byte| *byte == 0), number, || "nonzero padding".to_owned())?;
+
         let tree = |at: usize| Tree::read(page.get(at..).unwrap_or_default(), number);
         Ok(Self {
             page_bytes: page.len(),

@@ -71,6 +71,7 @@ impl Walk<'_> {
         let mut bytes = self.spare.pop().unwrap_or_default();
         self.source.read(number, &mut bytes)?;
         let page = Page::open(&bytes, number, &mut self.scratch)?;
+
         expect(page.is_branch == (levels > 1), number, || {
             format!("wrong page type for a subtree of {levels} levels")
         })?;
@@ -78,6 +79,7 @@ impl Walk<'_> {
         let least = if page.is_branch && !matches!(leaves, Leaves::Free(_)) { 2 } else { 1 };
         expect(page.nodes >= least, number, || format!("only {} nodes", page.nodes))?;
         expect_order(&page, number, bounds, leaves)?;
+
         if page.is_branch {
             self.counted.branches += 1;
             for index in 0..page.nodes {
@@ -93,6 +95,7 @@ impl Walk<'_> {
                 self.leaf(&page, index, number, leaves)?;
             }
         }
+
         self.spare.push(bytes);
         Ok(())
     }
@@ -111,6 +114,7 @@ impl Walk<'_> {
             self.census.claim_run(page, pages)?;
             self.counted.overflows += pages;
         }
+
         match (leaves, value) {
             (Leaves::Rows, Value::Plain(_) | Value::Overflow { .. }) => Ok(()),
             (Leaves::Tables(tables), Value::Tree(described)) => {
@@ -150,11 +154,13 @@ fn expect_order(
         let key = page.key(index);
         expect(!as_numbers || key.len() == 8, number, || format!("bad key size in node {index}"))?;
         expect(!key.is_empty(), number, || format!("node {index} has no key"))?;
+
         let order = last.map_or(Ordering::Less, |last| compare(last, key, as_numbers));
         // A separator may equal the first key of its subtree.
         let may_equal = index == first && !page.is_branch;
         let ascends = order.is_lt() || (may_equal && order.is_eq());
         expect(ascends, number, || format!("node {index} is out of order"))?;
+
         let below = bounds.below.is_none_or(|below| compare(key, below, as_numbers).is_lt());
         expect(below, number, || format!("node {index} exceeds the page's upper bound"))?;
         last = Some(key);
