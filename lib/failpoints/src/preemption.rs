@@ -22,5 +22,5 @@ pub fn delay() -> Option<Duration> {
     if !crate::ARMED {
         return None;
     }
-    DELAYS.with_borrow_mut(|next| next.as_mut().map(|next| next())).filter(|it| !it.is_zero())
+    DELAYS.with_borrow_mut(|next| next.as_mut().map(|next| next())).filter(|delay| !delay.is_zero())
 }
