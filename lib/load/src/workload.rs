@@ -145,7 +145,8 @@ impl Generator {
             None if self.workload.spread == Spread::OneRead && action == Action::Get => 0,
             None => rng.random_range(0..keys),
         };
-        let (collection, draft) = (rng.random_range(0..collections.max(1)), rng.random());
+        let collection = rng.random_range(0..collections.max(1));
+        let draft = rng.random();
         Operation { action, collection, row, value_bytes, draft }
     }
 }
