@@ -59,7 +59,7 @@ pub(crate) struct Arrivals {
 
 impl Arrivals {
     /// Returns `None` for a closed loop.
-    pub(crate) fn of(pace: &Pace, start: Instant, rng: SmallRng) -> Option<Self> {
+    pub(crate) fn new(pace: &Pace, start: Instant, rng: SmallRng) -> Option<Self> {
         let (rate, rng) = match *pace {
             Pace::Closed { .. } => return None,
             Pace::Open { rate } => (rate, None),
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn poisson_arrivals_keep_the_rate_and_a_clone_repeats_them() {
         let (start, pace) = (Instant::now(), Pace::Poisson { rate: 1_000.0 });
-        let arrivals = Arrivals::of(&pace, start, SmallRng::seed_from_u64(1)).unwrap();
+        let arrivals = Arrivals::new(&pace, start, SmallRng::seed_from_u64(1)).unwrap();
         let ends = start + Duration::from_secs(10);
         let times = Vec::from_iter(arrivals.clone().take_while(|due| *due < ends));
         assert!((9_500..10_500).contains(&times.len()), "{}", times.len());

@@ -87,7 +87,7 @@ pub async fn run<T: Target>(
     let start = Instant::now();
     let from = start + plan.warmup;
     let ends = from + plan.time;
-    let arrivals = Arrivals::of(&plan.pace, start, SmallRng::seed_from_u64(rand::random()));
+    let arrivals = Arrivals::new(&plan.pace, start, SmallRng::seed_from_u64(rand::random()));
     let schedule = arrivals.map(|arrivals| {
         let watch = Arc::clone(watch);
         Schedule::begin(arrivals, ends, move || watch.is_stopped())
