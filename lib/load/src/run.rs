@@ -84,6 +84,7 @@ pub async fn run<T: Target>(
     for _ in 0..plan.clients {
         connections.push(target.connect().await?);
     }
+
     let start = Instant::now();
     let from = start + plan.warmup;
     let ends = from + plan.time;
@@ -92,6 +93,7 @@ pub async fn run<T: Target>(
         let watch = Arc::clone(watch);
         Schedule::begin(arrivals, ends, move || watch.is_stopped())
     });
+
     let generator = Arc::new(Generator::new(&plan.workload));
     let tally = Arc::new(Mutex::new(Tally::default()));
     let mut clients = JoinSet::new();
@@ -109,6 +111,7 @@ pub async fn run<T: Target>(
         };
         clients.spawn(client.drive());
     }
+
     while let Some(ended) = clients.join_next().await {
         ended.expect("no client panics or is cancelled");
     }
