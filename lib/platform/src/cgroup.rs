@@ -32,9 +32,11 @@ fn limit_in(mount: &str, cgroups: &str, root: &Path) -> Option<u64> {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         controllers.split(',').any(|name| name == controller).then_some(Path::new(path))
     })?;
+
     let mut paths = location.split(' ').skip(3).map(unescape);
     let relative = cgroup.strip_prefix(paths.next()?).ok()?;
     let mount_point = root.join(paths.next()?.trim_start_matches('/'));
+
     let folders = relative.ancestors().map(|ancestor| mount_point.join(ancestor));
     folders
         .flat_map(|folder| files.iter().map(move |file| folder.join(file)))
