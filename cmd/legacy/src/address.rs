@@ -9,11 +9,12 @@ const OTHER_HOSTS: &str = "this command serves plain HTTP, so it accepts only lo
 pub(crate) fn loopback(text: &str) -> Result<SocketAddr, String> {
     let split = text.trim().rsplit_once(':');
     let split =
-        split.and_then(|(host, port)| Some((host, port.parse().ok().filter(|it| *it > 0)?)));
+        split.and_then(|(host, port)| Some((host, port.parse().ok().filter(|port| *port > 0)?)));
     let (host, port) = split.ok_or_else(|| format!("`{text}` is not host:port"))?;
     if host.eq_ignore_ascii_case("localhost") {
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }
-    let address = text.trim().parse().ok().filter(|it: &SocketAddr| it.ip().is_loopback());
+    let address =
+        text.trim().parse().ok().filter(|address: &SocketAddr| address.ip().is_loopback());
     address.ok_or_else(|| format!("`{text}` is not on loopback; {OTHER_HOSTS}"))
 }

@@ -58,11 +58,13 @@ pub fn run() -> Result<(), Failure> {
     let &(_, rpc) = own.ok_or_else(|| {
         Failure::usage(format!("DKV_CLUSTER has no entry for {node_id} with port {rpc_port}"))
     })?;
-    let (machine, mut seeds) = (Machine::open()?, Vec::new());
+    let machine = Machine::open()?;
+    let mut seeds = Vec::new();
     for (id, rpc) in cluster.iter().filter(|(id, _)| id != name) {
         seeds.push((id.clone(), machine.peer_address(rpc.port())?));
     }
-    let (data, peers) = (&machine::expand_home(&db_path)?, machine.peer_address(rpc_port)?);
+    let data = &machine::expand_home(&db_path)?;
+    let peers = machine.peer_address(rpc_port)?;
     let clients = SocketAddr::new(rpc.ip(), rest_port);
     let mut node = machine.node(Node { name, data, clients, peers, seeds })?;
     let level = match log_level.to_lowercase().as_str() {
@@ -70,7 +72,7 @@ pub fn run() -> Result<(), Failure> {
         "fatal" | "panic" => "error".to_owned(),
         level => level.to_owned(),
     };
-    let advertised = Vec::from_iter(cluster.iter().map(|(id, rpc)| format!("{id}={rpc}")));
+    let advertised: Vec<_> = cluster.iter().map(|(id, rpc)| format!("{id}={rpc}")).collect();
     node.args(["--https-also-listen", &rpc.to_string()]);
     node.args(["--https-advertised", &advertised.join(",")]);
     node.args(["--log-level", &format!("{level},openraft=error")]);

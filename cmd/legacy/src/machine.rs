@@ -34,7 +34,8 @@ impl Machine {
     pub(crate) fn open() -> Result<Self, Failure> {
         let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
         let state = state.filter(|path| path.is_absolute());
-        let path = state.map_or_else(|| home().map(|it| it.join(".local/state")), Ok)?.join("rdb");
+        let path =
+            state.map_or_else(|| home().map(|home| home.join(".local/state")), Ok)?.join("rdb");
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -58,13 +59,16 @@ impl Machine {
         let lock = File::open(&folder).or_fault("open directory", &folder)?;
         lock.lock().or_fault("lock directory", &folder)?;
         let read = |file: &Path| fs::read_to_string(file).ok()?.trim().parse::<u16>().ok();
-        let (file, address) = (folder.join(port.to_string()), |it| (Ipv4Addr::LOCALHOST, it));
+        let file = folder.join(port.to_string());
+        let address = |peer_port| (Ipv4Addr::LOCALHOST, peer_port);
         if let Some(chosen) = read(&file) {
             return Ok(address(chosen).into());
         }
         let files = folder.read_dir().or_fault("list directory", &folder)?;
-        let taken = Vec::from_iter(files.flatten().filter_map(|file| read(&file.path())));
-        let is_free = |it: &u16| !taken.contains(it) && TcpListener::bind(address(*it)).is_ok();
+        let taken: Vec<_> = files.flatten().filter_map(|file| read(&file.path())).collect();
+        let is_free = |peer_port: &u16| {
+            !taken.contains(peer_port) && TcpListener::bind(address(*peer_port)).is_ok()
+        };
         let chosen = PEER_PORTS.clone().find(is_free).ok_or("all ports are in use");
         let chosen = chosen.map_err(Failure::cannot(format!("find a port in {PEER_PORTS:?}")))?;
         disk::file::write_durably(&file, format!("{chosen}\n").as_bytes())?;
@@ -85,7 +89,7 @@ impl Machine {
             programs::command("rdb").args(["dev", "certs", name, "--data-dir"]).arg(&self.0),
         )?;
         seeds.push((name.to_owned(), peers));
-        let seeds = Vec::from_iter(seeds.iter().map(|(name, peers)| format!("{name}={peers}")));
+        let seeds: Vec<_> = seeds.iter().map(|(name, peers)| format!("{name}={peers}")).collect();
         let certificate = |file: &str| self.0.join("certs").join(file);
         let mut command = programs::command("rdb");
         command.args(["node", "--node-name", name, "--https-plain"]);

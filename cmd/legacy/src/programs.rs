@@ -17,7 +17,7 @@ pub(crate) fn command(name: &str) -> Command {
 
 /// Returns an `rdbctl` command that uses these nodes as its endpoints.
 pub(crate) fn rdbctl(nodes: &[SocketAddr], args: &[&str]) -> Command {
-    let urls = Vec::from_iter(nodes.iter().map(|node| format!("http://{node}")));
+    let urls: Vec<_> = nodes.iter().map(|node| format!("http://{node}")).collect();
     let mut command = command("rdbctl");
     command.args(args).args(["--endpoints", &urls.join(",")]);
     command
@@ -31,12 +31,13 @@ pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>, Failure> {
         return Ok(stdout);
     }
     let code = status.code().and_then(|code| u8::try_from(code).ok());
-    let verb = Vec::from_iter(command.get_args().take(2).map(|word| word.to_string_lossy()));
+    let verb: Vec<_> = command.get_args().take(2).map(|word| word.to_string_lossy()).collect();
     Err(Failure(code.unwrap_or(Exit::Failure.code()), format!("`{}` failed", verb.join(" "))))
 }
 
 fn output(command: &mut Command) -> io::Result<(ExitStatus, Vec<u8>)> {
-    let (mut child, mut stdout) = (Child::spawn(command)?, Vec::new());
+    let mut child = Child::spawn(command)?;
+    let mut stdout = Vec::new();
     child.0.stdout.take().expect("stdout is piped").read_to_end(&mut stdout)?;
     Ok((child.0.wait()?, stdout))
 }

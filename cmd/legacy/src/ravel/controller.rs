@@ -45,8 +45,10 @@ pub fn run() -> Result<(), Failure> {
     if join.is_some() {
         name = format!("controller-{}", grpc.port());
     }
-    let seeds =
-        Vec::from_iter(join.map(|first| bootstrap_controller(&machine, first)).transpose()?);
+    let seeds = match join {
+        Some(first) => vec![bootstrap_controller(&machine, first)?],
+        None => Vec::new(),
+    };
     let data = &machine::expand_home(&backup_path)?;
     let mut node = machine.node(Node { name: &name, data, clients: http, peers, seeds })?;
     node.args(["--https-also-listen", &grpc.to_string(), "--node-controller"]);

@@ -38,7 +38,9 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
         let child = Child::spawn(node.args(["--log-level", "off"]));
         started = Some(Started(child.map_err(programs::cannot_run(&node))?));
     }
-    if storage.data().exists() && started.as_mut().map_or(Ok(true), |it| it.is_member(&config))? {
+    if storage.data().exists()
+        && started.as_mut().map_or(Ok(true), |node| node.is_member(&config))?
+    {
         remove(&config, force)?;
         wait("the removed node to exit", || Ok(!storage.is_in_use()))?;
     }
@@ -60,7 +62,9 @@ fn remove(config: &Config, force: bool) -> Result<(), Failure> {
         let groups: Vec<Group> = json(&rdbctl(&["group", "list", "-o", "json"])?)?;
         // No removal completes until all groups are leaving, so request all and then wait for each.
         for flags in [&["--no-wait"][..], &[]] {
-            for gid in groups.iter().filter(|it| it.gid > 0).map(|it| it.gid.to_string()) {
+            for gid in
+                groups.iter().filter(|group| group.gid > 0).map(|group| group.gid.to_string())
+            {
                 rdbctl(
                     &[&["group", "remove", &gid, "--last", "--confirm", &cluster_id], flags]
                         .concat(),
@@ -69,7 +73,7 @@ fn remove(config: &Config, force: bool) -> Result<(), Failure> {
         }
     }
     let drained = rdbctl(&["node", "drain", &config.name, "--shrink"]);
-    if is_last && drained.as_ref().is_err_and(|it| it.0 == Exit::Conflict.code()) {
+    if is_last && drained.as_ref().is_err_and(|failure| failure.0 == Exit::Conflict.code()) {
         let message = "no other node holds data; start one first, or delete every row with --force";
         return Err(Failure(Exit::Conflict.code(), message.to_owned()));
     }

@@ -153,7 +153,8 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
         thread::sleep(Duration::from_millis(200));
         // Poll with a read, which a signal can safely interrupt at any time.
         let mut read = programs::rdbctl(&[config.grpcaddr], &["group", "list"]);
-        if programs::run(read.stderr(Stdio::null())).is_err_and(|it| is_early(Some(it.0.into()))) {
+        let polled = programs::run(read.stderr(Stdio::null()));
+        if polled.is_err_and(|failure| is_early(Some(failure.0.into()))) {
             continue;
         }
         let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &add_args);

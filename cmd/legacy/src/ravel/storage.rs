@@ -35,7 +35,8 @@ pub(super) struct Config {
 impl Config {
     pub(super) fn new(grpcaddr: Option<SocketAddr>) -> Self {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let (grpcaddr, random) = (grpcaddr.unwrap_or(at(50_000)), RandomState::new().hash_one(()));
+        let grpcaddr = grpcaddr.unwrap_or(at(50_000));
+        let random = RandomState::new().hash_one(());
         let name = format!("node-{}-{:06x}", grpcaddr.port(), random >> 40);
         Self { name, grpcaddr, raftaddr: at(60_000), adminrpcaddr: at(42_000), leader: false }
     }
@@ -85,7 +86,8 @@ impl Storage {
 
     /// Returns the command that runs the node in this directory.
     pub(super) fn node(&self, config: &Config) -> Result<Command, Failure> {
-        let (machine, data) = (Machine::open()?, &self.data());
+        let machine = Machine::open()?;
+        let data = &self.data();
         let seeds = vec![bootstrap_controller(&machine, config.adminrpcaddr)?];
         let Config { name, grpcaddr: clients, raftaddr: peers, .. } = config;
         machine.node(Node { name, data, clients: *clients, peers: *peers, seeds })
