@@ -58,6 +58,7 @@ pub fn run() -> Result<(), Failure> {
     let &(_, rpc) = own.ok_or_else(|| {
         Failure::usage(format!("DKV_CLUSTER has no entry for {node_id} with port {rpc_port}"))
     })?;
+
     let machine = Machine::open()?;
     let mut seeds = Vec::new();
     for (id, rpc) in cluster.iter().filter(|(id, _)| id != name) {
@@ -67,6 +68,7 @@ pub fn run() -> Result<(), Failure> {
     let peers = machine.peer_address(rpc_port)?;
     let clients = SocketAddr::new(rpc.ip(), rest_port);
     let mut node = machine.node(Node { name, data, clients, peers, seeds })?;
+
     let level = match log_level.to_lowercase().as_str() {
         "warning" => "warn".to_owned(),
         "fatal" | "panic" => "error".to_owned(),

@@ -41,6 +41,7 @@ impl Machine {
             .mode(0o700)
             .create(&path)
             .or_fault("create directory", &path)?;
+
         let metadata = path.metadata().or_fault("stat directory", &path)?;
         if metadata.uid() != nix::unistd::geteuid().as_raw() || metadata.mode() & 0o077 != 0 {
             let path = path.display();
@@ -56,14 +57,17 @@ impl Machine {
     pub(crate) fn peer_address(&self, port: u16) -> Result<SocketAddr, Failure> {
         let folder = self.0.join("peer-ports");
         fs::create_dir_all(&folder).or_fault("create directory", &folder)?;
+        // The lock is held until the choice is recorded, so two processes cannot pick one port.
         let lock = File::open(&folder).or_fault("open directory", &folder)?;
         lock.lock().or_fault("lock directory", &folder)?;
+
         let read = |file: &Path| fs::read_to_string(file).ok()?.trim().parse::<u16>().ok();
         let file = folder.join(port.to_string());
         let address = |peer_port| (Ipv4Addr::LOCALHOST, peer_port);
         if let Some(chosen) = read(&file) {
             return Ok(address(chosen).into());
         }
+
         let files = folder.read_dir().or_fault("list directory", &folder)?;
         let taken: Vec<_> = files.flatten().filter_map(|file| read(&file.path())).collect();
         let is_free = |peer_port: &u16| {
@@ -85,9 +89,11 @@ impl Machine {
                 data.display()
             )));
         }
+
         programs::run(
             programs::command("rdb").args(["dev", "certs", name, "--data-dir"]).arg(&self.0),
         )?;
+
         seeds.push((name.to_owned(), peers));
         let seeds: Vec<_> = seeds.iter().map(|(name, peers)| format!("{name}={peers}")).collect();
         let certificate = |file: &str| self.0.join("certs").join(file);

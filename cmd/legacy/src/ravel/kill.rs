@@ -31,6 +31,7 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
     let directory = storage.0.display();
     let no_node = || Failure(Exit::NotFound.code(), format!("{directory} has no node"));
     let config = storage.config()?.ok_or_else(no_node)?;
+
     let mut started = None;
     if storage.data().exists() && !storage.is_in_use() {
         report(format_args!("starting {} to drain it", config.name));
@@ -38,12 +39,14 @@ pub(super) fn run(storage: &Storage, force: bool) -> Result<(), Failure> {
         let child = Child::spawn(node.args(["--log-level", "off"]));
         started = Some(Started(child.map_err(programs::cannot_run(&node))?));
     }
+
     if storage.data().exists()
         && started.as_mut().map_or(Ok(true), |node| node.is_member(&config))?
     {
         remove(&config, force)?;
         wait("the removed node to exit", || Ok(!storage.is_in_use()))?;
     }
+
     // A node cannot start from a half-deleted directory, so the command could not be repeated.
     children::uninterrupted(|| storage.delete())?;
     report(format_args!("removed {}, and deleted its files in {directory}", config.name));
@@ -57,6 +60,7 @@ fn remove(config: &Config, force: bool) -> Result<(), Failure> {
     let nodes: Vec<Node> = json(&rdbctl(&["node", "list", "-o", "json"])?)?;
     let holders = nodes.iter().filter(|node| node.replicas.iter().any(|replica| replica.gid > 0));
     let is_last = holders.map(|node| &node.name).eq([&config.name]);
+
     if is_last && force {
         let Status { cluster_id } = json(&rdbctl(&["status", "-o", "json"])?)?;
         let groups: Vec<Group> = json(&rdbctl(&["group", "list", "-o", "json"])?)?;
@@ -72,6 +76,7 @@ fn remove(config: &Config, force: bool) -> Result<(), Failure> {
             }
         }
     }
+
     let drained = rdbctl(&["node", "drain", &config.name, "--shrink"]);
     if is_last && drained.as_ref().is_err_and(|failure| failure.0 == Exit::Conflict.code()) {
         let message = "no other node holds data; start one first, or delete every row with --force";

@@ -93,6 +93,7 @@ impl Start {
         let documents = documents.map_err(|error| error.to_string())?;
         let keys =
             documents.first().and_then(Yaml::as_hash).ok_or("expected `key: value` lines")?;
+
         for (key, value) in keys.iter().filter(|(_, value)| !value.is_null()) {
             let key = key.as_str().unwrap_or_default().to_lowercase();
             let text = || value.as_str().ok_or_else(|| format!("{key} must be a string"));
@@ -122,6 +123,7 @@ fn start(flags: &Start) -> Result<(), Failure> {
         let message = format!("a node is already running in {}", storage.0.display());
         return Err(Failure(Exit::Refused.code(), message));
     }
+
     let config = Config {
         grpcaddr: flags.grpcaddr.unwrap_or(last.grpcaddr),
         raftaddr: flags.raftaddr.unwrap_or(last.raftaddr),
@@ -131,6 +133,7 @@ fn start(flags: &Start) -> Result<(), Failure> {
     };
     let mut node = storage.node(&config)?;
     storage.save(&config)?;
+
     if config.leader && !storage.group_added().exists() {
         let this = std::env::current_exe().map_err(Failure::cannot("find this program"))?;
         let mut helper = Command::new(this);
@@ -145,6 +148,7 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
     let Some(config) = storage.config()? else { return Ok(()) };
     children::stop_on_signal()?;
     platform::current::terminate_with_parent().map_err(Failure::cannot("watch the node"))?;
+
     let is = |code, exits: [Exit; 2]| exits.iter().any(|exit| code == Some(exit.code().into()));
     let is_early = |code| is(code, [Exit::Unreachable, Exit::Unavailable]);
     let add_args = ["group", "add", "--replicas", REPLICAS, "--no-wait", "--quiet"];
@@ -157,6 +161,7 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
         if polled.is_err_and(|failure| is_early(Some(failure.0.into()))) {
             continue;
         }
+
         let mut rdbctl = programs::rdbctl(&[config.grpcaddr], &add_args);
         let failed = children::uninterrupted(|| {
             let ran =
@@ -169,6 +174,7 @@ fn add_group(storage: &Storage, pid: u32) -> Result<(), Failure> {
             Ok::<_, Failure>(Some(ran))
         })?;
         let Some(ran) = failed else { break };
+
         // Print each new error once. If the node is not ready yet, its own log says why.
         if !is_early(ran.status.code()) && ran.stderr != last_stderr {
             report(String::from_utf8_lossy(&ran.stderr).trim_end());
