@@ -67,7 +67,8 @@ impl BackupExport {
             return Ok(Some(part));
         }
         let Some(shard) = self.unfinished.pop_front() else { return Ok(None) };
-        let mut end = view.end(ShardSet::from_iter([shard]))?;
+        let shards: ShardSet = [shard].into_iter().collect();
+        let mut end = view.end(shards)?;
         end.counts.retain(|(id, ..)| self.includes(*id));
         Ok(Some(final_part(self.time_ms, end)))
     }
@@ -94,7 +95,8 @@ impl View {
 
     /// Returns the size of each collection's user rows in `shards`.
     pub fn sizes(&self, shards: ShardSet) -> Result<Vec<(CollectionId, Size)>, Fault> {
-        let (counts, loading) = (self.end(shards)?.counts.into_iter(), self.loading());
+        let counts = self.end(shards)?.counts.into_iter();
+        let loading = self.loading();
         let user =
             counts.filter(|(id, ..)| id.kind() == Some(RowKind::User) && !loading.contains(id));
         Ok(user.map(|(id, size, _)| (id, size)).collect())

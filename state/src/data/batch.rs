@@ -108,9 +108,10 @@ impl Batch {
         let now_ms = shard.time_offset.to_shard_time(self.now_ms);
         let mutation = &mut Mutation::begin(rows, txn, partition, now_ms);
         let outcome = self.execute(mutation, header, action)?;
-        Ok(match action.is_deduplicated() {
-            true => dedup.record(header, outcome),
-            false => CommandResult::Executed { outcome, replay: false },
+        Ok(if action.is_deduplicated() {
+            dedup.record(header, outcome)
+        } else {
+            CommandResult::Executed { outcome, replay: false }
         })
     }
 
@@ -125,7 +126,7 @@ impl Batch {
         }
         match action {
             Action::Load(step) => mutation.load(step),
-            _ if mutation.metadata.is_some_and(|it| it.loading) => {
+            _ if mutation.metadata.is_some_and(|metadata| metadata.loading) => {
                 Ok(Outcome::bare(Verdict::Loading, 0))
             }
             Action::Write { operation, lifetime, .. } => {

@@ -158,7 +158,8 @@ impl View {
                     }
                     _ => true,
                 };
-                let lease = reader.lease(id)?.filter(|it| ends(it.remaining_ms, it.renewal));
+                let lease =
+                    reader.lease(id)?.filter(|lease| ends(lease.remaining_ms, lease.renewal));
                 let Some(lease) = lease else { return Ok(None) };
                 (Tally::of_lease(LeaseSize { rows: lease.rows, bytes: lease.bytes }), false)
             }
@@ -220,10 +221,13 @@ fn deletion(action: &Action) -> Option<Deletion> {
             Some(Deletion::Ranges(vec![KeyRange::key(operation.key().clone())]))
         }
         Action::Txn(txn) => {
-            let ranges = Vec::from_iter(txn.all_ops().filter_map(|op| match op {
-                TxnOp::Delete { range, .. } => Some(range.clone()),
-                _ => None,
-            }));
+            let ranges: Vec<_> = txn
+                .all_ops()
+                .filter_map(|op| match op {
+                    TxnOp::Delete { range, .. } => Some(range.clone()),
+                    _ => None,
+                })
+                .collect();
             (!ranges.is_empty()).then_some(Deletion::Ranges(ranges))
         }
         Action::Lease(LeaseOp::Revoke(id) | LeaseOp::RevokeWithin { id, .. })
@@ -304,9 +308,10 @@ impl Tally {
         let value_bytes = row.value.len();
         self.rows += 1;
         self.row_bytes += row.counted_bytes(key);
-        self.added_bytes += match has_history {
-            true => history_bytes(1, key.len() as u64, value_bytes as u64),
-            false => CHANGE_BYTES + value_bytes.min(REPLAY_RESULT_BYTES_MAX) as u64,
+        self.added_bytes += if has_history {
+            history_bytes(1, key.len() as u64, value_bytes as u64)
+        } else {
+            CHANGE_BYTES + value_bytes.min(REPLAY_RESULT_BYTES_MAX) as u64
         };
 
         let attributes = row.attributes;

@@ -26,7 +26,8 @@ impl Mutation<'_, '_> {
     /// Deletes the rows that are due, earliest first, as far as the budget allows.
     pub(super) fn expire(&mut self, budget: &mut StepBudget) -> Result<(), Fault> {
         let early_ms = if InjectedBug::ExpiresEarly.is_active() { 1_000 } else { 0 };
-        let (reader, past) = (self.reader(), self.now_ms.checked_add(early_ms + 1));
+        let reader = self.reader();
+        let past = self.now_ms.checked_add(early_ms + 1);
         let past = past.map(|past_ms| numbered(past_ms, b""));
         let due = reader.range(RowKind::Expiry, b"", past.as_deref())?.take(budget.rows());
         let due = due.map(|found| Ok(reader.split_number(found?.0)?.1.to_vec()));
@@ -50,7 +51,8 @@ impl Mutation<'_, '_> {
         &mut self,
         keys: impl IntoIterator<Item = &'k [u8]>,
     ) -> Result<bool, Fault> {
-        let (reader, now_ms, mut bytes) = (self.reader(), self.now_ms, 0);
+        let reader = self.reader();
+        let now_ms = self.now_ms;
         if !reader.rows.summary.may_have_expiries(reader.partition) {
             return Ok(true);
         }
@@ -58,7 +60,9 @@ impl Mutation<'_, '_> {
         if reader.split_number(earliest)?.0 > now_ms {
             return Ok(true);
         }
-        for key in BTreeSet::from_iter(keys) {
+        let keys: BTreeSet<_> = keys.into_iter().collect();
+        let mut bytes = 0;
+        for key in keys {
             let (slot, is_due) = self.find(key, |row| row.is_some_and(|row| row.is_due(now_ms)))?;
             if !is_due {
                 self.add_work(work(1, slot.bytes()));

@@ -48,7 +48,8 @@ impl View {
         cursor: &Cursor,
         bytes_max: usize,
     ) -> Result<Option<Export>, Fault> {
-        let side = self.side(id)?.filter(|it| matches!(it.stage, Stage::Sending | Stage::Frozen));
+        let side =
+            self.side(id)?.filter(|side| matches!(side.stage, Stage::Sending | Stage::Frozen));
         let Some(side) = side else { return Ok(None) };
         let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
         let part = Part { next, time_ms: self.now_ms(), ..Part::default() };
@@ -69,7 +70,8 @@ impl View {
     pub(super) fn export_rows(&self, builder: &mut PartBuilder) -> Result<bool, Fault> {
         let last = builder.part.next.row.clone();
         for shard in builder.shards.iter() {
-            let (first, past) = (shard.0.to_be_bytes(), (shard.0 + 1).to_be_bytes());
+            let first = shard.0.to_be_bytes();
+            let past = (shard.0 + 1).to_be_bytes();
             if last[..] >= past[..] {
                 continue;
             }
@@ -95,7 +97,8 @@ impl View {
     /// Computes [`Export::behind`] while dedup items remain to be exported. All change records
     /// count as unread.
     fn requests_behind(&self, id: MoveId, cursor: &Cursor) -> Result<Option<u64>, Fault> {
-        let (prefix, applied) = (changes_prefix(id), self.applied_index()?);
+        let prefix = changes_prefix(id);
+        let applied = self.applied_index()?;
         let unread = self.unread_requests(&cursor.requests)?;
         let change = self.tables.meta.get_greater_than(&self.txn, &prefix);
         let change = change.or_fault("export changes", self.path())?;
@@ -109,7 +112,8 @@ impl View {
 
     /// Adds changed rows until the part is full. Returns the value for [`Export::behind`].
     fn export_changes(&self, id: MoveId, builder: &mut PartBuilder) -> Result<u64, Fault> {
-        let (prefix, path) = (changes_prefix(id), self.path());
+        let prefix = changes_prefix(id);
+        let path = self.path();
         let after = [&prefix, &builder.part.next.change[..]].concat();
         let changes =
             self.tables.meta.range(&self.txn, &(Bound::Excluded(&after[..]), Bound::Unbounded));

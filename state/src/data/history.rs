@@ -106,7 +106,8 @@ impl<'t> PartitionReader<'t> {
         key: &'k [u8],
         version: u64,
     ) -> Result<impl Iterator<Item = Result<Undo<'t>, Fault>> + use<'t, 'k>, Fault> {
-        let (first, past) = (undo_key(key, version), undo_key(key, u64::MAX));
+        let first = undo_key(key, version);
+        let past = undo_key(key, u64::MAX);
         let rows = self.range(RowKind::Undo, &first, Some(&past))?;
         Ok(rows.map(move |found| self.open_undo(key, found?)))
     }
@@ -205,7 +206,8 @@ impl Mutation<'_, '_> {
         through: u64,
         budget: &mut StepBudget,
     ) -> Result<(), Fault> {
-        let (reader, mut doomed) = (self.reader(), Vec::new());
+        let reader = self.reader();
+        let mut doomed = Vec::new();
         let mut trimmed = self.metadata.map_or(u64::MAX, |metadata| metadata.trimmed);
         let through = if self.is_ordered() { through.min(self.revision() - 1) } else { through };
         for found in reader.range(RowKind::Change, b"", None)? {
@@ -218,8 +220,8 @@ impl Mutation<'_, '_> {
             }
             trimmed = trimmed.max(version);
             let undo_key = undo_key(key, version);
-            budget
-                .spend(reader.get(RowKind::Undo, &undo_key)?.map_or(0, |it| it.value.len() as u64));
+            let undo = reader.get(RowKind::Undo, &undo_key)?;
+            budget.spend(undo.map_or(0, |undo| undo.value.len() as u64));
             doomed.push((change_key.to_vec(), undo_key));
         }
         for (change_key, undo_key) in doomed {

@@ -35,7 +35,9 @@ pub(super) fn part(
 ) -> Result<Stage, Fault> {
     let mut wanted = Vec::with_capacity(part.rows.len());
     for row in &part.rows {
-        let belongs = |it: &(_, _, _)| shards.contains(it.0) && verify_system::is_well_formed(row);
+        let belongs = |&(shard, _, _): &(_, _, _)| {
+            shards.contains(shard) && verify_system::is_well_formed(row)
+        };
         let Some((_, collection, _)) = key::split(&row.key).filter(belongs) else {
             return Ok(Stage::Failed);
         };
@@ -73,7 +75,7 @@ fn adds_up(
     let own = counts::by_collection(&rows.tables, txn, shards)?;
     for (one, other) in [(&own, &end.counts), (&end.counts, &own)] {
         for counts in one {
-            let found = other.binary_search_by_key(&counts.0, |its| its.0);
+            let found = other.binary_search_by_key(&counts.0, |(id, ..)| *id);
             let is_same = found.is_ok_and(|at| other.get(at) == Some(counts));
             if !is_same && rows.fences.get(txn, counts.0.base())?.is_none() {
                 return Ok(false);

@@ -130,7 +130,7 @@ impl Mutation<'_, '_> {
         before: LeaseBinding,
         after: LeaseBinding,
     ) -> Result<(), Fault> {
-        let stays = before.map(|it| it.0) == after.map(|it| it.0);
+        let stays = before.map(|(id, _)| id) == after.map(|(id, _)| id);
         for (binding, is_added) in [(before, false), (after, true)] {
             let Some((id, bytes)) = binding else { continue };
             if !stays {
@@ -139,10 +139,13 @@ impl Mutation<'_, '_> {
             }
             // A lease that is being revoked is deleted before its rows.
             let Some(mut lease) = self.reader().lease(id)? else { continue };
-            (lease.rows, lease.bytes) = match is_added {
-                true => (lease.rows + 1, lease.bytes + bytes),
-                false => (lease.rows.saturating_sub(1), lease.bytes.saturating_sub(bytes)),
-            };
+            if is_added {
+                lease.rows += 1;
+                lease.bytes += bytes;
+            } else {
+                lease.rows = lease.rows.saturating_sub(1);
+                lease.bytes = lease.bytes.saturating_sub(bytes);
+            }
             self.set_system(RowKind::Lease, &numbered(id.get(), b""), Some(&lease.to_bytes()))?;
         }
         Ok(())
@@ -155,8 +158,9 @@ impl Mutation<'_, '_> {
         lease: LeaseRecord,
         remaining_ms: u64,
     ) -> Result<(), Fault> {
-        let (renewal, renewed_ms) = (self.sequence()?, self.now_ms);
-        let value = LeaseRecord { remaining_ms, renewal, renewed_ms, ..lease }.to_bytes();
+        let renewal = self.sequence()?;
+        let value =
+            LeaseRecord { remaining_ms, renewal, renewed_ms: self.now_ms, ..lease }.to_bytes();
         let value = (remaining_ms > 0).then_some(&value[..]);
         self.set_system(RowKind::Lease, &numbered(id.get(), b""), value)?;
         if value.is_none() {

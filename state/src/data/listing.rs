@@ -21,7 +21,9 @@ impl<'t> PartitionReader<'t> {
     ) -> Result<(Vec<row::Row>, bool), Fault> {
         let projection =
             Projection { keys_only: read.keys_only, delimiter: Some(delimiter.clone()) };
-        let (mut rows, mut bytes, mut more) = (Vec::new(), 0, false);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         self.visit_delimited(read.range.clone(), &projection, point, |key, row| {
             more = rows.len() >= read.limit as usize || bytes >= RANGE_BYTES_MAX;
             if !more {

@@ -72,7 +72,8 @@ impl Mutation<'_, '_> {
     }
 
     fn load_rows(&mut self, rows: &[Row]) -> Result<Outcome, Fault> {
-        let (mut seen, mut bindings) = (BTreeSet::new(), Bindings::default());
+        let mut seen = BTreeSet::new();
+        let mut bindings = Bindings::default();
         for row in rows {
             let is_new =
                 seen.insert(&row.key) && self.reader().get(RowKind::User, &row.key)?.is_none();

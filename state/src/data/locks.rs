@@ -33,7 +33,8 @@ impl PartitionReader<'_> {
         filter: &LockFilter,
         now_ms: &dyn Fn() -> u64,
     ) -> Result<LockPage, Fault> {
-        let (mut page, mut bytes) = (LockPage::default(), 0);
+        let mut page = LockPage::default();
+        let mut bytes = 0;
         let search = NameSearch { reader: self, filter, names: BTreeSet::new() };
         for name in search.run()? {
             page.more = page.locks.len() >= filter.limit as usize || bytes >= RANGE_BYTES_MAX;
@@ -41,7 +42,8 @@ impl PartitionReader<'_> {
                 break;
             }
             let Some(lock) = self.describe_lock(name, now_ms)? else { continue };
-            bytes += lock.queue.iter().chain([&lock.holder]).map(|it| it.key.len()).sum::<usize>();
+            bytes +=
+                lock.queue.iter().chain([&lock.holder]).map(|row| row.key.len()).sum::<usize>();
             page.locks.push(lock);
         }
         Ok(page)
@@ -52,11 +54,12 @@ impl PartitionReader<'_> {
         let prefix = Bytes::from([name, b"/"].concat());
         let delimiter = Delimiter::below(&prefix, Bytes::from_static(b"/"));
         let projection = Projection { keys_only: true, delimiter };
-        let (mut first, mut contenders) = (BTreeMap::new(), 0);
+        let mut first = BTreeMap::new();
+        let mut contenders = 0;
         self.visit_delimited(KeyRange::prefix(prefix), &projection, None, |key, row| {
             if projection.common_prefix(key).is_none() {
                 let row = Row { value: &[], ..row }.to_api(key, now_ms);
-                first.insert((row.lineage.map(|it| it.created), row.key.clone()), row);
+                first.insert((row.lineage.map(|lineage| lineage.created), row.key.clone()), row);
                 contenders += 1;
                 if first.len() > LOCK_WAITERS_LISTED + 1 {
                     first.pop_last();
@@ -65,8 +68,12 @@ impl PartitionReader<'_> {
             true
         })?;
         let Some((_, holder)) = first.pop_first() else { return Ok(None) };
-        let (name, queue) = (Bytes::copy_from_slice(name), first.into_values().collect());
-        Ok(Some(Lock { name, holder, queue, waiting: contenders - 1 }))
+        Ok(Some(Lock {
+            name: Bytes::copy_from_slice(name),
+            holder,
+            queue: first.into_values().collect(),
+            waiting: contenders - 1,
+        }))
     }
 }
 

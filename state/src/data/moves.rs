@@ -126,8 +126,10 @@ pub(crate) fn step(
         _ => return Ok(Verdict::Mismatch),
     };
     if let Some(state) = state {
-        let epoch =
-            if let MoveOp::Activate(it) | MoveOp::Release(it) = step { *it } else { Epoch(0) };
+        let epoch = match step {
+            MoveOp::Activate(epoch) | MoveOp::Release(epoch) => *epoch,
+            _ => Epoch(0),
+        };
         for number in shards.iter() {
             let shard = rows.shards.get(txn, number)?.get_or_insert_default();
             (shard.state, shard.epoch, shard.last_migration) =
@@ -267,7 +269,8 @@ impl Record for Side {
         let tag = reader.u8("stage")?;
         let stage = Stage::ALL.get(usize::from(tag));
         let stage = *stage.ok_or(Malformed::UnknownTag { field: "stage", tag: tag.into() })?;
-        let (shards, cursor) = (ShardSet::decode(&mut reader)?, Cursor::decode(&mut reader)?);
+        let shards = ShardSet::decode(&mut reader)?;
+        let cursor = Cursor::decode(&mut reader)?;
         reader.end().map(|()| Self { stage, shards, cursor })
     }
 }

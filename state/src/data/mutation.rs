@@ -184,7 +184,9 @@ impl<'a, 't> Mutation<'a, 't> {
     /// Changes a row, at most once per step. `operation` orders the changes within a transaction.
     /// Returns the version of the change.
     pub(super) fn edit(&mut self, slot: &Slot, edit: &Edit, operation: u16) -> Result<u64, Fault> {
-        let (version, key, before) = (self.version()?, slot.key(), slot.attributes());
+        let version = self.version()?;
+        let key = slot.key();
+        let before = slot.attributes();
         if slot.version() >= version {
             let what = format!("K2: version {} is not below {version}", slot.version());
             return Err(self.reader().corrupt(&what));
@@ -192,8 +194,8 @@ impl<'a, 't> Mutation<'a, 't> {
         let new = match edit {
             Edit::Put(NewRow { value, expiry_ms, lease }) => {
                 let lineage = self.is_ordered().then(|| Lineage {
-                    created: before.lineage.map_or(version, |it| it.created),
-                    writes: before.lineage.map_or(0, |it| it.writes) + 1,
+                    created: before.lineage.map_or(version, |lineage| lineage.created),
+                    writes: before.lineage.map_or(0, |lineage| lineage.writes) + 1,
                     lease: *lease,
                 });
                 let attributes = Attributes { expiry_ms: *expiry_ms, lineage };
@@ -251,7 +253,8 @@ impl<'a, 't> Mutation<'a, 't> {
         value: Option<&[u8]>,
     ) -> Result<(), Fault> {
         let id: CollectionId = self.partition.1.with_kind(kind);
-        let (version, row_key) = (self.sequence()?, key::row(self.partition.0, id, key));
+        let version = self.sequence()?;
+        let row_key = key::row(self.partition.0, id, key);
         let (old, ()) = self.rows.find(self.txn, &row_key, |_| ())?;
         let new = value.map(|value| Row::new(id, key, version, value));
         if old.is_none() && new.is_none() {
@@ -263,7 +266,8 @@ impl<'a, 't> Mutation<'a, 't> {
     /// Writes a system row under a key that cannot have one yet, which saves the lookup.
     fn insert_system(&mut self, kind: RowKind, key: &[u8], value: &[u8]) -> Result<(), Fault> {
         let id: CollectionId = self.partition.1.with_kind(kind);
-        let (version, row_key) = (self.sequence()?, key::row(self.partition.0, id, key));
+        let version = self.sequence()?;
+        let row_key = key::row(self.partition.0, id, key);
         debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))), "{kind:?}");
         self.rows.set(self.txn, &row_key, None, Some(Row::new(id, key, version, value)))
     }

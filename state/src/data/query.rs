@@ -47,8 +47,9 @@ impl View {
         }
         // An ordered collection has only this one shard.
         let reader = self.reader((first, *collection));
-        let metadata = self.rows.summary.metadata(reader.partition).filter(|it| it.ordered);
-        if metadata.is_some_and(|it| it.loading) {
+        let metadata =
+            self.rows.summary.metadata(reader.partition).filter(|metadata| metadata.ordered);
+        if metadata.is_some_and(|metadata| metadata.loading) {
             return Err(QueryError::Loading.into());
         }
         let now_ms = &|| self.shard_now_ms(first);
@@ -88,9 +89,13 @@ impl View {
             }
             Read::Changes { range, after, previous }
             | Read::RetainedChanges { range, after, previous } => {
-                let (collection, after, previous) = (*collection, after.as_ref(), *previous);
-                let retained = matches!(read, Read::RetainedChanges { .. });
-                let request = ChangeRequest { collection, range, after, previous, retained };
+                let request = ChangeRequest {
+                    collection: *collection,
+                    range,
+                    after: after.as_ref(),
+                    previous: *previous,
+                    retained: matches!(read, Read::RetainedChanges { .. }),
+                };
                 self.changes(&request, &served)??
             }
         };
@@ -111,12 +116,12 @@ impl View {
     fn stats(&self, collection: CollectionId, shards: &[(ShardId, u64)]) -> Result<Stats, Fault> {
         let mut stats = Stats::default();
         for &(shard, _) in shards {
-            let of = |kind| self.shard_counts(shard, collection.with_kind(kind));
-            let user = of(RowKind::User)?;
+            let counts = |kind| self.shard_counts(shard, collection.with_kind(kind));
+            let user = counts(RowKind::User)?;
             stats.rows += user.rows;
             stats.bytes += user.bytes;
-            stats.history_bytes += of(RowKind::Change)?.bytes + of(RowKind::Undo)?.bytes;
-            stats.leases += of(RowKind::Lease)?.rows;
+            stats.history_bytes += counts(RowKind::Change)?.bytes + counts(RowKind::Undo)?.bytes;
+            stats.leases += counts(RowKind::Lease)?.rows;
         }
         Ok(stats)
     }
@@ -181,7 +186,7 @@ fn get(
     if row.as_ref().is_some_and(|row| row.ttl_ms == Some(0)) {
         return Err(QueryError::Due.into());
     }
-    let read = OpResult::Read { rows: Vec::from_iter(row), more: false };
+    let read = OpResult::Read { rows: row.into_iter().collect(), more: false };
     Ok(TxnResults { succeeded: true, results: vec![read] })
 }
 

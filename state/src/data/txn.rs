@@ -175,7 +175,8 @@ impl<'t> Planner<'t> {
     }
 
     fn check_revision(&self, read: &RangeRead) -> Result<(), Stop> {
-        let (oldest, current) = (self.metadata.oldest_revision(), self.metadata.revision);
+        let oldest = self.metadata.oldest_revision();
+        let current = self.metadata.revision;
         match read.revision {
             Some(revision) if revision > current => {
                 Err(Stop::Rejected(Verdict::FutureRevision, current))
@@ -242,7 +243,7 @@ impl<'t> Planner<'t> {
 /// Whether a compare holds for one row, or for a missing one.
 fn holds_for(Compare { relation, operand, .. }: &Compare, row: Option<&Row<'_>>) -> bool {
     let Lineage { created, writes, lease } =
-        row.and_then(|it| it.attributes.lineage).unwrap_or_default();
+        row.and_then(|row| row.attributes.lineage).unwrap_or_default();
     match operand {
         Operand::Value(value) => row.is_some_and(|row| relation.holds(row.value, value)),
         Operand::Number(number) => number_in(row).is_some_and(|own| relation.holds(&own, number)),
@@ -251,7 +252,8 @@ fn holds_for(Compare { relation, operand, .. }: &Compare, row: Option<&Row<'_>>)
         Operand::Writes(count) => relation.holds(&writes, count),
         // The order is etcd's, whose lease ids are signed.
         Operand::Lease(id) => {
-            let [own, other] = [lease, *id].map(|it| it.map_or(0, LeaseId::get).cast_signed());
+            let own = lease.map_or(0, LeaseId::get).cast_signed();
+            let other = id.map_or(0, LeaseId::get).cast_signed();
             relation.holds(&own, &other)
         }
     }

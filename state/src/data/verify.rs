@@ -215,12 +215,12 @@ fn scan_rows(
                 report.problem(|| format!("K4: row {} has no index entry", hex::encode(row_key)));
             }
         }
-        let its = match known {
-            Some((last, its)) if last == shard => its,
+        let shard_record = match known {
+            Some((last, shard_record)) if last == shard => shard_record,
             _ => readable(Shard::read(&view.tables, &view.txn, shard))?,
         };
-        known = Some((shard, its));
-        if let Some(record) = its {
+        known = Some((shard, shard_record));
+        if let Some(record) = shard_record {
             let record = record.unwrap_or_default();
             verify_version(record, &row, row_key, report);
             // A sweep deletes the kinds one after another.
@@ -285,7 +285,8 @@ fn verify_system(
 }
 
 fn verify_version(shard: Shard, row: &Row<'_>, row_key: &[u8], report: &mut VerifyReport) {
-    let (version, sequence) = (row.version, shard.sequence);
+    let version = row.version;
+    let sequence = shard.sequence;
     if shard.state == Ownership::Absent {
         report.problem(|| format!("row {} is in an absent shard", hex::encode(row_key)));
     } else if version == 0 || version > sequence {

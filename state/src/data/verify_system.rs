@@ -42,7 +42,8 @@ impl HistoryCheck {
 /// Whether a row from another group or from a backup can be stored and summarized.
 pub(super) fn is_well_formed(row: &moves::MovedRow) -> bool {
     let Some((_, id, key)) = row.place() else { return false };
-    let (is_deleted, value) = (row.version == 0, row.value.clone());
+    let is_deleted = row.version == 0;
+    let value = row.value.clone();
     let fits = match id.kind() {
         None => false,
         Some(RowKind::User) => key.len() <= KEY_BYTES_MAX,
@@ -75,8 +76,8 @@ pub(super) fn problem(
     let (holds, otherwise) = match kind {
         None => (false, "its kind is unknown"),
         Some(RowKind::User) => {
-            let (expiry, lease) =
-                (row.attributes.expiry_ms, row.attributes.lease().map(LeaseId::get));
+            let expiry = row.attributes.expiry_ms;
+            let lease = row.attributes.lease().map(LeaseId::get);
             let indexed =
                 expiry.map_or(Ok(true), |at| exists(RowKind::Expiry, &numbered(at, key)))?;
             let listed =
@@ -88,7 +89,9 @@ pub(super) fn problem(
         }
         Some(RowKind::Metadata) => {
             let metadata = Metadata::from_bytes(Bytes::copy_from_slice(row.value));
-            let fits = |it: Metadata| it.revision.max(it.compacted).max(it.trimmed) <= row.version;
+            let fits = |metadata: Metadata| {
+                metadata.revision.max(metadata.compacted).max(metadata.trimmed) <= row.version
+            };
             (metadata.is_ok_and(fits), "HISTORY-3: its revision is above the shard's sequence")
         }
         Some(RowKind::Change) => {
@@ -109,7 +112,8 @@ pub(super) fn problem(
             (attributes.expiry_ms == Some(expiry_ms), "TTL-1: no row expires at that time")
         }
         Some(RowKind::Lease) => {
-            let (lease, id) = (reader.decode::<LeaseRecord>(row)?, reader.split_number(key)?.0);
+            let lease = reader.decode::<LeaseRecord>(row)?;
+            let id = reader.split_number(key)?.0;
             let size = LeaseId::new(id).map(|id| bound_size(reader, id)).transpose()?;
             (size == Some((lease.rows, lease.bytes)), "LEASE-1: it miscounts its rows")
         }

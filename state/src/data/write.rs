@@ -93,7 +93,8 @@ pub(super) fn plan(
         };
         Some(Edit::Put(NewRow { value, expiry_ms, lease }))
     };
-    let is_temporary = |it: Attributes| it.expiry_ms.is_some() || it.lease().is_some();
+    let is_temporary =
+        |attributes: Attributes| attributes.expiry_ms.is_some() || attributes.lease().is_some();
     match (change, operation) {
         (Change::Write(value), _) => (put(value), verdict, reply),
         (Change::Remove, _) => (Some(Edit::Delete(Cause::Client)), verdict, reply),

@@ -39,9 +39,11 @@ impl View {
         last: &mut Bytes,
         builder: &mut PartBuilder,
     ) -> Result<bool, Fault> {
-        let (after, past) = ([&[class.tag()], &last[..]].concat(), [class.tag() + 1]);
+        let after = [&[class.tag()], &last[..]].concat();
+        let past = [class.tag() + 1];
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&past[..]));
-        let (rows, path) = (self.tables.dedup.range(&self.txn, &bounds), self.path());
+        let rows = self.tables.dedup.range(&self.txn, &bounds);
+        let path = self.path();
         for row in rows.or_fault("export requests", path)? {
             let (key, value) = row.or_fault("export requests", path)?;
             let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
@@ -59,7 +61,8 @@ impl View {
 
     /// Returns the log index of the first row after the cursor, for each class that has one.
     pub(crate) fn unread_requests(&self, cursor: &[Bytes; 2]) -> Result<Vec<u64>, Fault> {
-        let (mut unread, path) = (Vec::new(), self.path());
+        let mut unread = Vec::new();
+        let path = self.path();
         for (class, last) in [RequestClass::Internal, RequestClass::Client].iter().zip(cursor) {
             let after = [&[class.tag()], &last[..]].concat();
             let next = self.tables.dedup.get_greater_than(&self.txn, &after);
@@ -80,7 +83,8 @@ impl View {
 
     /// Returns the latest issue time among the stored and evicted requests.
     pub(crate) fn latest_issued_ms(&self) -> Result<u64, Fault> {
-        let ([internal, client], path) = (self.floors_ms()?, self.path());
+        let [internal, client] = self.floors_ms()?;
+        let path = self.path();
         let mut latest = internal.max(client);
         for row in self.tables.dedup.iter(&self.txn).or_fault("read dedup rows", path)? {
             let (key, value) = row.or_fault("read dedup rows", path)?;
@@ -97,8 +101,11 @@ fn items_of(
     class: RequestClass,
     shards: ShardSet,
 ) -> Result<(Vec<(Header, Outcome)>, usize), Malformed> {
-    let (mut row, mut items, mut bytes) = (RowReader::new(body)?, Vec::new(), 0);
-    let (issued_at_ms, collection) = (row.latest_issued_ms, CollectionId(0));
+    let mut row = RowReader::new(body)?;
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    let issued_at_ms = row.latest_issued_ms;
+    let collection = CollectionId(0);
     while let Some((_, item)) = row.next()? {
         if shards.contains(item.shard) {
             bytes += item.encoded_bytes();

@@ -77,7 +77,7 @@ impl Index {
 
         let near = buffer.iter_hash(spread(hash)).copied().chain(run.near(hash)?);
         let found = near.filter(|entry| entry.hash == hash && entry.address >= oldest);
-        let mut addresses = Vec::from_iter(found.map(|entry| entry.address));
+        let mut addresses: Vec<_> = found.map(|entry| entry.address).collect();
         addresses.sort_unstable_by(|one, other| other.cmp(one));
         Ok(addresses)
     }
@@ -131,7 +131,7 @@ impl Index {
 
         // An index that fits the heap gets no files.
         if is_full || run.len() > 0 {
-            let mut added = Vec::from_iter(buffer.iter().copied());
+            let mut added: Vec<_> = buffer.iter().copied().collect();
             added.sort_unstable_by_key(|entry| entry.hash);
             let merged = run.merge(&added, oldest, directory)?;
 

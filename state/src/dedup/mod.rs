@@ -182,7 +182,8 @@ impl Dedup {
     ) -> Result<(), Fault> {
         let mut opened = None;
         for (header, outcome) in requests {
-            let (now_ms, class) = (self.now_ms, self.class_mut(header.class));
+            let now_ms = self.now_ms;
+            let class = self.class_mut(header.class);
             let known = class.recall(header, tables, txn, &mut opened)?;
             let is_known = matches!(known, Recalled::Ran(time_ms, known) if known == *outcome
                 && time_ms.is_none_or(|time_ms| class.keeps(time_ms, now_ms)));

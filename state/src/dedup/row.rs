@@ -97,7 +97,8 @@ impl RowReader {
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
         let latest_issued_ms = reader.u64("latest issue time")?;
         let count = reader.u32("dedup items")?;
-        let (imported, left) = (count & IMPORTED != 0, count & !IMPORTED);
+        let imported = count & IMPORTED != 0;
+        let left = count & !IMPORTED;
         Ok(Self { latest_issued_ms, imported, items: left, left, bytes: 0, reader })
     }
 

@@ -68,7 +68,8 @@ pub(crate) fn by_collection(
     txn: &RoTxn<'_>,
     shards: ShardSet,
 ) -> Result<Vec<(CollectionId, Size, u128)>, Fault> {
-    let (mut sums, path) = (BTreeMap::<_, Counts>::new(), tables.path());
+    let mut sums = BTreeMap::<_, Counts>::new();
+    let path = tables.path();
     for shard in shards.iter() {
         let rows = tables.counts.prefix_iter(txn, &shard.0.to_be_bytes());
         for row in rows.or_fault(Counts::READ, path)? {

@@ -147,13 +147,11 @@ pub(crate) fn insert(
 
 /// Removes the entry of an indexed row.
 pub(crate) fn remove(tables: &Tables, txn: &mut RwTxn<'_>, entry_key: &[u8]) -> Result<(), Fault> {
-    match tables.values.delete(txn, entry_key).or_fault("delete from value index", tables.path())? {
-        true => Ok(()),
-        false => {
-            let what = format!("K4: index entry {} is missing", hex::encode(entry_key));
-            Err(Fault::corrupt("delete from value index", tables.path(), what))
-        }
+    if !tables.values.delete(txn, entry_key).or_fault("delete from value index", tables.path())? {
+        let what = format!("K4: index entry {} is missing", hex::encode(entry_key));
+        return Err(Fault::corrupt("delete from value index", tables.path(), what));
     }
+    Ok(())
 }
 
 /// Returns the first `bytes_max` bytes, or `None` if `bytes` needs no truncation.

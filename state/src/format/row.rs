@@ -119,7 +119,10 @@ impl<'t> Row<'t> {
     pub(crate) fn parse(stored: &'t [u8]) -> Result<Self, &'static str> {
         let short = "row is too short";
         let number = |bytes: &'t [u8]| {
-            bytes.split_first_chunk().map(|(it, rest)| (u64::from_be_bytes(*it), rest)).ok_or(short)
+            bytes
+                .split_first_chunk()
+                .map(|(head, rest)| (u64::from_be_bytes(*head), rest))
+                .ok_or(short)
         };
         let (version, rest) = number(stored)?;
         let (flags, rest) = rest.split_first().ok_or(short)?;

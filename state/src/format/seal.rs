@@ -46,7 +46,8 @@ pub(crate) trait Record: Clone + PartialEq {
     }
 
     fn read(tables: &Tables, txn: &RoTxn<'_>, key: Self::Key) -> Result<Option<Self>, Fault> {
-        let (key, path) = (key.encode(), tables.path());
+        let key = key.encode();
+        let path = tables.path();
         let table = Self::table(tables);
         let value = table.get(txn, key.as_ref()).or_fault("read state row", path)?;
         if value.is_none() {
@@ -57,7 +58,8 @@ pub(crate) trait Record: Clone + PartialEq {
 
     /// Reads all records, in key order.
     fn read_all(tables: &Tables, txn: &RoTxn<'_>) -> Result<Vec<(Self::Key, Self)>, Fault> {
-        let (mut all, path) = (Vec::new(), tables.path());
+        let mut all = Vec::new();
+        let path = tables.path();
         let rows = Self::table(tables).range(txn, &(Bound::Unbounded, Self::END));
         for row in rows.or_fault(Self::READ_ALL, path)? {
             let (key, value) = row.or_fault(Self::READ_ALL, path)?;
@@ -74,7 +76,9 @@ pub(crate) trait Record: Clone + PartialEq {
         key: Self::Key,
         record: Option<&Self>,
     ) -> Result<(), Fault> {
-        let (table, key, path) = (Self::table(tables), key.encode(), tables.path());
+        let table = Self::table(tables);
+        let key = key.encode();
+        let path = tables.path();
         match record.map(|record| seal(key.as_ref(), record.encode())) {
             Some(value) => table.put(txn, key.as_ref(), &value).or_fault(Self::WRITE, path),
             None => table.delete(txn, key.as_ref()).map(drop).or_fault(Self::DELETE, path),

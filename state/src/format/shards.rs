@@ -100,7 +100,8 @@ impl Record for Shard {
 
     fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(Bytes::copy_from_slice(body));
-        let (field, tag) = ("shard state", reader.u8("shard state")?);
+        let field = "shard state";
+        let tag = reader.u8(field)?;
         let state = Ownership::ALL.get(usize::from(tag));
         let state = *state.ok_or(Malformed::UnknownTag { field, tag: tag.into() })?;
         let shard = Self {

@@ -62,7 +62,9 @@ pub(crate) fn read_origin(tables: &Tables, txn: &RoTxn<'_>) -> Result<Option<Ori
         let body = seal::read(tables.system, txn, key, tables.path())?;
         Ok(body.map(|body| Reader::new(Bytes::copy_from_slice(body))))
     };
-    let (format, cluster, group) = (read(KEY_FORMAT)?, read(KEY_CLUSTER)?, read(KEY_GROUP)?);
+    let format = read(KEY_FORMAT)?;
+    let cluster = read(KEY_CLUSTER)?;
+    let group = read(KEY_GROUP)?;
     let (Some(mut format), Some(mut cluster), Some(mut group)) = (format, cluster, group) else {
         return Ok(None);
     };

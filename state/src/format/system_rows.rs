@@ -35,8 +35,13 @@ encode_struct!(Metadata { ordered, revision, compacted, trimmed, was_compacted, 
 impl Metadata {
     /// The metadata of an ordered collection whose history starts at `revision`.
     pub(crate) fn starting_at(revision: u64) -> Self {
-        let (compacted, trimmed) = (revision, revision - 1);
-        Self { ordered: true, revision, compacted, trimmed, ..Self::default() }
+        Self {
+            ordered: true,
+            revision,
+            compacted: revision,
+            trimmed: revision - 1,
+            ..Self::default()
+        }
     }
 
     /// The oldest revision that clients may read.

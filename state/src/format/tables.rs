@@ -49,7 +49,8 @@ pub(crate) struct Tables {
 impl Tables {
     /// Opens the tables for all later transactions, or creates them in a new environment.
     pub(crate) fn create(environment: &Environment) -> Result<Arc<Self>, Fault> {
-        let (heed, path) = (environment.heed(), environment.path());
+        let heed = environment.heed();
+        let path = environment.path();
         let mut txn = heed.write_txn().or_fault("begin write", path)?;
         let tables = match Self::open_in(environment, &txn)? {
             Some(tables) => tables,
@@ -78,7 +79,8 @@ impl Tables {
         environment: &Environment,
         txn: &heed::RoTxn<'_>,
     ) -> Result<Option<Arc<Self>>, Fault> {
-        let (heed, path) = (environment.heed(), environment.path());
+        let heed = environment.heed();
+        let path = environment.path();
         let damaged = |what| Fault::corrupt("open state tables", path, what);
         let found = count(environment, txn)?;
         if found == 0 {

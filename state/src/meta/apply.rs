@@ -123,7 +123,7 @@ fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Ste
         Ok(parts) => (Verdict::Done, parts),
         Err(verdict) => (verdict, Vec::new()),
     };
-    let mut changes = Vec::from_iter(parts.into_iter().map(MetaChange::Auth));
+    let mut changes: Vec<_> = parts.into_iter().map(MetaChange::Auth).collect();
     if state.auth.switch.is_some() && !state.topology.auth_enabled {
         let topology = Arc::make_mut(&mut state.topology);
         (topology.auth_enabled, topology.version) = (true, topology.version + 1);
@@ -135,8 +135,10 @@ fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Ste
 /// Lists what differs after a change of nodes, groups or shards. Such a change never creates a
 /// collection or a drop.
 fn changes(before: &MetaState, after: &MetaState) -> Vec<MetaChange> {
-    let mut changes =
-        Vec::from_iter((before.topology != after.topology).then_some(MetaChange::Topology));
+    let mut changes = Vec::new();
+    if before.topology != after.topology {
+        changes.push(MetaChange::Topology);
+    }
     if before.config == after.config {
         return changes;
     }
@@ -148,7 +150,7 @@ fn changes(before: &MetaState, after: &MetaState) -> Vec<MetaChange> {
     if before.groups != after.groups {
         changes.extend((&*before.groups ^ &*after.groups).into_iter().map(MetaChange::Group));
         changes.extend(before.drops.keys().copied().map(MetaChange::Drop));
-        let dropping = before.collections.iter().filter(|(_, it)| it.dropping);
+        let dropping = before.collections.iter().filter(|(_, collection)| collection.dropping);
         changes.extend(dropping.map(|(name, _)| MetaChange::Collection(name.clone())));
     }
     changes
@@ -205,7 +207,8 @@ fn change_collection(state: &mut MetaState, change: &collection::CatalogChange) 
             (name, *history, *if_unset)
         }
     };
-    let Some(mut collection) = state.collection(name).filter(|it| !it.dropping) else {
+    let Some(mut collection) = state.collection(name).filter(|collection| !collection.dropping)
+    else {
         return bare(Verdict::NotFound);
     };
     let Settings { layout, history: before } = collection.settings;
@@ -258,7 +261,9 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     let Some((name, collection)) = state.collections.get_key_value(name) else {
         return bare(Verdict::NotFound);
     };
-    let (name, id, settings) = (name.clone(), collection.id, collection.settings);
+    let name = name.clone();
+    let id = collection.id;
+    let settings = collection.settings;
     if collection.dropping {
         return done(id, vec![]);
     }
@@ -274,7 +279,8 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
 }
 
 fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
-    let (groups, made) = (state.groups.clone(), id < state.next_collection);
+    let groups = state.groups.clone();
+    let made = id < state.next_collection;
     let Some(drop) = Arc::make_mut(&mut state.drops).get_mut(&id) else {
         return not_dropping(state, id, made);
     };
@@ -295,7 +301,8 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
 }
 
 fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
-    let (groups, made) = (state.groups.clone(), id < state.next_collection);
+    let groups = state.groups.clone();
+    let made = id < state.next_collection;
     let Some(drop) = Arc::make_mut(&mut state.drops).get_mut(&id) else {
         return not_dropping(state, id, made);
     };

@@ -60,9 +60,11 @@ impl View {
             Start::After(number) => number,
             Start::Last(count) => last_number(&self.tables, &self.txn)?.saturating_sub(count),
         };
-        let (after, path) = (key(after), self.path());
+        let after = key(after);
+        let path = self.path();
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_AUDIT + 1][..]));
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         for row in self.tables.meta.range(&self.txn, &bounds).or_fault("read audit", path)? {
             let (key, value) = row.or_fault("read audit", path)?;
             records.push(read(key, value, topology).ok_or_else(|| seal::broken(key, path))?);

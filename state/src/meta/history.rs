@@ -53,8 +53,11 @@ fn groups(state: &MetaState) -> Groups {
 fn toggled(mut groups: Groups, others: Groups) -> Groups {
     for (gid, other) in others {
         let Group { nodes, shards, pinned } = groups.remove(&gid).unwrap_or_default();
-        let (shards, pinned) = (shards ^ other.shards, pinned ^ other.pinned);
-        let group = Group { nodes: &nodes ^ &other.nodes, shards, pinned };
+        let group = Group {
+            nodes: &nodes ^ &other.nodes,
+            shards: shards ^ other.shards,
+            pinned: pinned ^ other.pinned,
+        };
         groups.extend((group != Group::default()).then_some((gid, group)));
     }
     groups
@@ -72,7 +75,8 @@ pub(super) fn record(
     difference: &Groups,
     kept_max: u64,
 ) -> Result<(), Fault> {
-    let (newest, path) = (key(state.config.0), tables.path());
+    let newest = key(state.config.0);
+    let path = tables.path();
     let value = seal::seal(&newest, topology::encode(difference).into());
     tables.meta.put(txn, &newest, &value).or_fault("write history", path)?;
     let sharding = Arc::make_mut(&mut state.sharding);
@@ -91,13 +95,16 @@ impl View {
     /// Returns the map of the config with this number, or the latest map by default. Reads every
     /// later change.
     pub fn map(&self, number: Option<u64>) -> Result<Result<Map, RequestError>, Fault> {
-        let (state, path) = (rows::load(&self.tables, &self.txn)?, self.path());
-        let (oldest, latest) = (state.sharding.forgotten.max(1), state.config.0);
+        let state = rows::load(&self.tables, &self.txn)?;
+        let path = self.path();
+        let oldest = state.sharding.forgotten.max(1);
+        let latest = state.config.0;
         let number = number.unwrap_or(latest).min(latest);
         if number < oldest {
             return Ok(Err(RequestError::NoSuchMap { number, oldest, latest }));
         }
-        let (mut groups, after) = (groups(&state), key(number));
+        let mut groups = groups(&state);
+        let after = key(number);
         let later = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_HISTORY + 1][..]));
         let later = self.tables.meta.range(&self.txn, &later);
         for row in later.or_fault("read history", path)? {
@@ -105,7 +112,8 @@ impl View {
             let change = seal::open(key, value).and_then(|body| serde_json::from_slice(body).ok());
             groups = toggled(groups, change.ok_or_else(|| seal::broken(key, path))?);
         }
-        let owner = |shard| Some(groups.iter().find(|(_, it)| it.shards.contains(shard))?.0.0);
+        let owner =
+            |shard| Some(groups.iter().find(|(_, group)| group.shards.contains(shard))?.0.0);
         let shards = (0..SHARDS).map(Into::into).map(owner).collect();
         let name = |id| Some(state.topology.nodes.get(&id)?.member.name.clone());
         let groups = groups.into_iter().map(|(gid, Group { nodes, shards, pinned })| MapGroup {

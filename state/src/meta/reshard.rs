@@ -148,8 +148,11 @@ impl MetaState {
         }
         let sharding = self.sharding_mut();
         sharding.pins.remove(&group);
-        sharding.moves.retain(|_, it| it.to != group || it.committed.is_some());
-        if self.topology.data_groups().all(|(_, it)| it.state >= GroupState::Leaving) {
+        sharding
+            .moves
+            .retain(|_, shard_move| shard_move.to != group || shard_move.committed.is_some());
+        if self.topology.data_groups().all(|(_, placement)| placement.state >= GroupState::Leaving)
+        {
             last.then_some(()).ok_or(Verdict::Conflict)?;
             Arc::clone(&self.groups)
                 .iter()
@@ -188,8 +191,10 @@ impl MetaState {
         Arc::make_mut(&mut self.groups).remove(&group);
         let sharding = self.sharding_mut();
         sharding.pins.remove(&group);
-        sharding.aborts.retain(|it| it.from != group && it.to != group);
-        sharding.moves.retain(|_, it| !it.occupies(group) || it.finished.replace(group).is_none());
+        sharding.aborts.retain(|abort| abort.from != group && abort.to != group);
+        sharding.moves.retain(|_, shard_move| {
+            !shard_move.occupies(group) || shard_move.finished.replace(group).is_none()
+        });
         for drop in Arc::make_mut(&mut self.drops).values_mut() {
             drop.fenced.remove(&group);
             drop.swept.remove(&group);
@@ -203,8 +208,11 @@ impl MetaState {
         sharding.pins.values_mut().for_each(|pinned| *pinned = *pinned - shards);
         if let Some(to) = to {
             sharding.pins.insert(to, sharding.pinned_to(to) | shards);
-            let strays = |it: &Move| it.to != to && it.shards.overlaps(shards);
-            sharding.moves.retain(|_, it| it.committed.is_some() || !strays(it));
+            let strays =
+                |shard_move: &Move| shard_move.to != to && shard_move.shards.overlaps(shards);
+            sharding
+                .moves
+                .retain(|_, shard_move| shard_move.committed.is_some() || !strays(shard_move));
         }
         sharding.pins.retain(|_, pinned| !pinned.is_empty());
         Ok(())
@@ -216,7 +224,8 @@ impl MetaState {
                 && self.group_state(to)? == GroupState::Active,
         )?;
         require(from != to && !shards.is_empty() && (shards - self.owned_by(from)).is_empty())?;
-        let (id, sharding) = (MoveId(self.config.0 + 1), self.sharding_mut());
+        let id = MoveId(self.config.0 + 1);
+        let sharding = self.sharding_mut();
         require(!shards.overlaps(sharding.pinned() - sharding.pinned_to(to)))?;
         require(!sharding.undecided().any(|(_, other)| other.shards.overlaps(shards)))?;
         sharding.tally = sharding.tally_at(now_ms);
@@ -225,12 +234,13 @@ impl MetaState {
     }
 
     fn commit(&mut self, id: MoveId, size: Size) -> Checked {
-        let (epoch, sharding) = (Epoch(self.config.0 + 1), self.sharding_mut());
-        let it = sharding.moves.get_mut(&id).ok_or(Verdict::NotFound)?;
-        if it.committed.is_none() {
-            it.committed = Some(epoch);
-            let Move { from, to, shards, .. } = *it;
-            sharding.aborts.retain(|it| (it.from, it.to) != (from, to));
+        let epoch = Epoch(self.config.0 + 1);
+        let sharding = self.sharding_mut();
+        let shard_move = sharding.moves.get_mut(&id).ok_or(Verdict::NotFound)?;
+        if shard_move.committed.is_none() {
+            shard_move.committed = Some(epoch);
+            let Move { from, to, shards, .. } = *shard_move;
+            sharding.aborts.retain(|abort| (abort.from, abort.to) != (from, to));
             sharding.tally.size = [sharding.tally.size, size].into_iter().sum();
             self.give(shards, Some(to));
         }
@@ -241,17 +251,17 @@ impl MetaState {
         let sharding = self.sharding_mut();
         let Move { from, to, committed, .. } =
             sharding.moves.remove(&id).ok_or(Verdict::NotFound)?;
-        let times = sharding.abort(from, to).map_or(1, |it| it.times.saturating_add(1));
-        sharding.aborts.retain(|it| (it.from, it.to) != (from, to));
+        let times = sharding.abort(from, to).map_or(1, |abort| abort.times.saturating_add(1));
+        sharding.aborts.retain(|abort| (abort.from, abort.to) != (from, to));
         sharding.aborts.push(Abort { from, to, id, why: why.to_owned(), times });
         require(committed.is_none())
     }
 
     fn finish(&mut self, id: MoveId, group: GroupId, now_ms: u64) -> Checked {
         let sharding = self.sharding_mut();
-        let it = sharding.moves.get_mut(&id).ok_or(Verdict::NotFound)?;
-        require(it.committed.is_some())?;
-        if it.occupies(group) && it.finished.replace(group).is_some() {
+        let shard_move = sharding.moves.get_mut(&id).ok_or(Verdict::NotFound)?;
+        require(shard_move.committed.is_some())?;
+        if shard_move.occupies(group) && shard_move.finished.replace(group).is_some() {
             sharding.moves.remove(&id);
             sharding.tally.until_ms = now_ms;
         }
@@ -261,8 +271,10 @@ impl MetaState {
     /// Assigns the shards of the closed groups to the first new group, once every closing group has
     /// reported its watermark.
     fn assign_unowned(&mut self) {
-        let first =
-            |state| self.topology.data_groups().find(|(_, it)| it.state == state).map(|it| it.0);
+        let first = |state| {
+            let mut groups = self.topology.data_groups();
+            groups.find(|(_, placement)| placement.state == state).map(|(group, _)| group)
+        };
         if let (None, Some(group)) = (first(GroupState::Closing), first(GroupState::Active)) {
             let unowned = ShardSet::ALL.iter().filter(|shard| self.owner(*shard).is_none());
             self.give(unowned.collect(), Some(group));
@@ -282,7 +294,10 @@ impl MetaState {
     }
 
     fn set_group_state(&mut self, group: GroupId, state: GroupState) {
-        Arc::make_mut(&mut self.topology).groups.entry(group).and_modify(|it| it.state = state);
+        Arc::make_mut(&mut self.topology)
+            .groups
+            .entry(group)
+            .and_modify(|placement| placement.state = state);
     }
 
     fn sharding_mut(&mut self) -> &mut Sharding {

@@ -14,11 +14,11 @@ use super::state::{Collection, MetaState};
 impl MetaState {
     /// Builds a backup manifest from this state. Collections that are being dropped are excluded.
     pub fn manifest(&self, id: BackupId, taken_ms: u64) -> Manifest {
-        let live = self.collections.iter().filter(|(_, it)| !it.dropping);
-        let listed = |(name, it): (&Arc<str>, &Collection)| backup::Collection {
+        let live = self.collections.iter().filter(|(_, collection)| !collection.dropping);
+        let listed = |(name, collection): (&Arc<str>, &Collection)| backup::Collection {
             name: name.to_string(),
-            id: it.id.0,
-            indexed: it.indexed,
+            id: collection.id.0,
+            indexed: collection.indexed,
         };
         let auth = &self.auth;
         Manifest {
@@ -29,18 +29,24 @@ impl MetaState {
             next_collection: self.next_collection.0,
             watermark: self.sharding.watermark,
             switch: auth.switch,
-            roles: auth.roles.iter().map(|(name, it)| (name.clone(), Role::clone(it))).collect(),
-            tokens: auth.tokens.values().map(|it| Token::clone(it)).collect(),
+            roles: auth
+                .roles
+                .iter()
+                .map(|(name, role)| (name.clone(), Role::clone(role)))
+                .collect(),
+            tokens: auth.tokens.values().map(|token| Token::clone(token)).collect(),
             certificates: auth.certificates.clone(),
         }
     }
 
     /// Builds what backup format 2 adds to the manifest.
     pub fn backup_extension(&self) -> Extension {
-        let live = self.collections.iter().filter(|(_, it)| !it.dropping);
-        let changed = live.filter(|(_, it)| it.settings != Settings::default());
+        let live = self.collections.iter().filter(|(_, collection)| !collection.dropping);
+        let changed = live.filter(|(_, collection)| collection.settings != Settings::default());
         let mut extension = Extension::default();
-        extension.settings.extend(changed.map(|(name, it)| (name.to_string(), it.settings)));
+        extension
+            .settings
+            .extend(changed.map(|(name, collection)| (name.to_string(), collection.settings)));
         extension.quotas.extend(self.quotas().map(|(name, bytes)| (name.to_owned(), bytes)));
         extension.users.extend(self.auth.users.iter().cloned());
         extension
@@ -58,7 +64,8 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     if !is_turn {
         return Step { outcome: Outcome::bare(Verdict::Mismatch, 0), changes: Vec::new() };
     }
-    let (auth, mut changes) = (Arc::make_mut(&mut state.auth), Vec::new());
+    let auth = Arc::make_mut(&mut state.auth);
+    let mut changes = Vec::new();
     match step {
         Restore::Begin(id) => {
             let topology = Arc::make_mut(&mut state.topology);
@@ -94,12 +101,17 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
         }
         Restore::Jump(_) => {}
         Restore::Roles(roles) => {
-            auth.roles.extend(roles.iter().cloned().map(|(name, it)| (name, Arc::new(it))));
-            changes.extend(roles.iter().map(|it| MetaChange::Auth(AuthPart::Role(it.0.clone()))));
+            auth.roles.extend(roles.iter().cloned().map(|(name, role)| (name, Arc::new(role))));
+            changes.extend(
+                roles.iter().map(|(name, _)| MetaChange::Auth(AuthPart::Role(name.clone()))),
+            );
         }
         Restore::Tokens(tokens) => {
-            auth.tokens.extend(tokens.iter().map(|it| (it.hash.id(), Arc::new(it.clone()))));
-            changes.extend(tokens.iter().map(|it| MetaChange::Auth(AuthPart::Token(it.hash.id()))));
+            auth.tokens
+                .extend(tokens.iter().map(|token| (token.hash.id(), Arc::new(token.clone()))));
+            changes.extend(
+                tokens.iter().map(|token| MetaChange::Auth(AuthPart::Token(token.hash.id()))),
+            );
         }
         Restore::Users(users) => {
             for user in users {

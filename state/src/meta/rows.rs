@@ -94,7 +94,8 @@ pub(super) fn write(
     state: &MetaState,
     changes: &[MetaChange],
 ) -> Result<(), Fault> {
-    let (table, path) = (tables.meta, tables.path());
+    let table = tables.meta;
+    let path = tables.path();
     let mut set = |key: Vec<u8>, body: Option<Vec<u8>>| match body {
         Some(body) => {
             table.put(txn, &key, &seal::seal(&key, body)).or_fault("write meta row", path)
@@ -219,8 +220,9 @@ impl Loading {
     }
 
     fn finish(self) -> Result<MetaState, String> {
-        let initial =
-            self.bootstrap.map(|it| Topology::default().bootstrapped(self.nodes, it.groups));
+        let initial = self
+            .bootstrap
+            .map(|bootstrap| Topology::default().bootstrapped(self.nodes, bootstrap.groups));
         let topology = Arc::new(self.topology.or(initial).unwrap_or_default());
         let Some((config, next_collection)) = self.counters else {
             let empty = self.bootstrap.is_none() && self.collections.is_empty();
@@ -260,9 +262,11 @@ fn auth_row(auth: &AuthStore, part: &AuthPart) -> (Vec<u8>, Option<Vec<u8>>) {
     match part {
         AuthPart::Switch => (key(KIND_SWITCH, &[]), switch.as_ref().map(json_body)),
         AuthPart::Role(name) => {
-            (key(KIND_ROLE, name.as_bytes()), roles.get(name).map(|it| json_body(&**it)))
+            (key(KIND_ROLE, name.as_bytes()), roles.get(name).map(|role| json_body(&**role)))
         }
-        AuthPart::Token(id) => (key(KIND_TOKEN, &id.0), tokens.get(id).map(|it| json_body(&**it))),
+        AuthPart::Token(id) => {
+            (key(KIND_TOKEN, &id.0), tokens.get(id).map(|token| json_body(&**token)))
+        }
         AuthPart::User(name) => (key(KIND_USER, name.as_bytes()), users.get(name).map(json_body)),
         AuthPart::Certificate(name) => {
             (key(KIND_CERTIFICATE, name.as_bytes()), certificates.get(name).map(json_body))
@@ -307,12 +311,16 @@ fn read_member(body: &mut Reader) -> Result<Member, Malformed> {
 
 fn owner_body(owner: &ShardOwner) -> Vec<u8> {
     let ShardOwner { group, epoch } = owner;
-    [group.map_or(0, |it| it.0).to_be_bytes().as_slice(), &epoch.0.to_be_bytes(), &[MOVE_NONE]]
-        .concat()
+    [
+        group.map_or(0, |group| group.0).to_be_bytes().as_slice(),
+        &epoch.0.to_be_bytes(),
+        &[MOVE_NONE],
+    ]
+    .concat()
 }
 
 fn read_owner(body: &mut Reader) -> Result<ShardOwner, Malformed> {
-    let group = Some(GroupId(body.u32("owner")?)).filter(|it| *it != GroupId::META);
+    let group = Some(GroupId(body.u32("owner")?)).filter(|group| *group != GroupId::META);
     let owner = ShardOwner { group, epoch: Epoch(body.u64("epoch")?) };
     expect(MOVE_NONE, body, "shard move")?;
     Ok(owner)
@@ -325,7 +333,7 @@ fn collection_body(collection: &Collection) -> Vec<u8> {
         Collection { .. } => COLLECTION_ACTIVE,
     };
     // Without settings, the row is as releases before cluster version 4 wrote it.
-    let quota = Vec::from_iter(collection.quota_bytes.into_iter().flat_map(u64::to_be_bytes));
+    let quota: Vec<_> = collection.quota_bytes.into_iter().flat_map(u64::to_be_bytes).collect();
     let has_settings = collection.settings != Settings::default() || !quota.is_empty();
     let settings = if has_settings { json_body(&collection.settings) } else { Vec::new() };
     [collection.id.0.to_be_bytes().as_slice(), &[state], &settings, &quota].concat()

@@ -73,12 +73,15 @@ pub struct Tally {
 impl Sharding {
     /// The moves that are neither committed nor aborted.
     pub fn undecided(&self) -> impl Iterator<Item = (MoveId, &Move)> {
-        self.moves.iter().filter(|(_, it)| it.committed.is_none()).map(|(id, it)| (*id, it))
+        self.moves
+            .iter()
+            .filter(|(_, shard_move)| shard_move.committed.is_none())
+            .map(|(id, shard_move)| (*id, shard_move))
     }
 
     /// Whether the shard is part of an undecided move.
     pub fn is_undecided(&self, shard: ShardId) -> bool {
-        self.undecided().any(|(_, it)| it.shards.contains(shard))
+        self.undecided().any(|(_, shard_move)| shard_move.shards.contains(shard))
     }
 
     /// The shards that are pinned to the group.
@@ -93,15 +96,16 @@ impl Sharding {
 
     /// Returns the current tally, or an empty one if resharding is idle.
     pub fn tally_at(&self, now_ms: u64) -> Tally {
-        match self.moves.is_empty() && now_ms.saturating_sub(self.tally.until_ms) > IDLE_MS {
-            true => Tally { since_ms: now_ms, until_ms: now_ms, size: Size::default() },
-            false => self.tally,
+        if self.moves.is_empty() && now_ms.saturating_sub(self.tally.until_ms) > IDLE_MS {
+            Tally { since_ms: now_ms, until_ms: now_ms, size: Size::default() }
+        } else {
+            self.tally
         }
     }
 
     /// Returns the abort record for two groups, if their last move was aborted.
     pub fn abort(&self, from: GroupId, to: GroupId) -> Option<&Abort> {
-        self.aborts.iter().find(|it| (it.from, it.to) == (from, to))
+        self.aborts.iter().find(|abort| (abort.from, abort.to) == (from, to))
     }
 }
 

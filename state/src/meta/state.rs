@@ -191,8 +191,8 @@ impl MetaState {
 
     /// Completes the drops that no longer wait for any group.
     pub(super) fn conclude_drops(&mut self) {
-        let gone = BTreeSet::from_iter(self.dropped_unswept().map(|(id, _)| id));
-        Arc::make_mut(&mut self.collections).retain(|_, it| !gone.contains(&it.id));
+        let gone: BTreeSet<_> = self.dropped_unswept().map(|(id, _)| id).collect();
+        Arc::make_mut(&mut self.collections).retain(|_, collection| !gone.contains(&collection.id));
         Arc::make_mut(&mut self.drops).retain(|_, drop| drop.swept != *self.groups);
     }
 
@@ -250,8 +250,8 @@ impl MetaState {
         if self.shards.len() != shards {
             return Some(format!("{} shards have an owner, not {shards}", self.shards.len()));
         }
-        let stray =
-            self.shards.iter().filter_map(|it| it.group).find(|it| !self.groups.contains(it));
+        let mut owners = self.shards.iter().filter_map(|owner| owner.group);
+        let stray = owners.find(|group| !self.groups.contains(group));
         stray.map(|group| format!("a shard is owned by unknown group {group}"))
     }
 }

@@ -81,7 +81,8 @@ impl<'t> Levels<'t> {
     }
 
     pub(super) fn range(self, bounds: &impl RangeBounds<[u8]>) -> heed::Result<Range<'t>> {
-        let (start, end) = (bounds.start_bound(), bounds.end_bound());
+        let start = bounds.start_bound();
+        let end = bounds.end_bound();
         let Some((top, lower)) = self.split() else {
             return BaseRange::new(self.database, self.base, start, end).map(Range::Base);
         };

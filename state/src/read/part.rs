@@ -31,7 +31,11 @@ impl PartBuilder {
         let (version, value) = row.map_or((0, &[][..]), |row| (row.version, row.value));
         let attributes = row.map(|row| row.attributes).unwrap_or_default();
         self.spend(row_key.len() + value.len());
-        let (key, value) = (Bytes::copy_from_slice(row_key), Bytes::copy_from_slice(value));
-        self.part.rows.push(moves::MovedRow { key, version, value, attributes });
+        self.part.rows.push(moves::MovedRow {
+            key: Bytes::copy_from_slice(row_key),
+            version,
+            value: Bytes::copy_from_slice(value),
+            attributes,
+        });
     }
 }

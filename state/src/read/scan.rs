@@ -109,7 +109,8 @@ impl View {
         let wanted: Option<BTreeSet<_>> = request.shards.map(|list| list.iter().collect());
         let mut served = self.owned_shards()?;
         served.retain(|(shard, _)| wanted.as_ref().is_none_or(|wanted| wanted.contains(shard)));
-        if served.iter().any(|(it, _)| self.rows.summary.is_loading((*it, request.collection))) {
+        let is_loading = |shard| self.rows.summary.is_loading((shard, request.collection));
+        if served.iter().any(|(shard, _)| is_loading(*shard)) {
             return Ok(Err(ReadError::Loading));
         }
         let span = Span::of(request);
@@ -117,13 +118,15 @@ impl View {
             return Ok(Err(ReadError::Unindexed));
         }
         let mut merge = Merge::open(self, request, &span, &served)?;
-        let (mut page, mut work) = (Page::new(request.limit), 0);
+        let mut page = Page::new(request.limit);
+        let mut work = 0;
         while let Some(class) = merge.next_class() {
             if page.is_full() || (work >= WORK_BYTES_MAX && !page.rows.is_empty()) {
                 page.more = true;
                 break;
             }
-            let (mut sorting, mut common_prefix) = (Sorting::new(&page), None);
+            let mut sorting = Sorting::new(&page);
+            let mut common_prefix = None;
             merge.read_class(class, |row| {
                 if span.holds(&row) {
                     work += row.bytes();
@@ -185,8 +188,14 @@ impl<'r> Span<'r> {
     }
 
     fn all(prefix: &'r [u8]) -> Self {
-        let (classes, edges) = Default::default();
-        Self { by_value: true, classes, edges, prefix, exactly: None, after: None }
+        Self {
+            by_value: true,
+            classes: (Vec::new(), None),
+            edges: (Bytes::new(), None),
+            prefix,
+            exactly: None,
+            after: None,
+        }
     }
 
     /// Skips the classes before that of `after`. Its own class may have more rows after it.
@@ -335,9 +344,10 @@ impl<'v, 's> Merge<'v, 's> {
         let unfinished =
             self.heap.iter().filter_map(|Reverse((_, number))| self.cursors.get(*number));
         for (key, value) in unfinished.filter_map(|cursor| cursor.next_pair) {
-            let is_intact = match self.span.by_value {
-                true => rows.is_entry_intact(txn, key, value),
-                false => rows.is_key_intact(txn, key, value),
+            let is_intact = if self.span.by_value {
+                rows.is_entry_intact(txn, key, value)
+            } else {
+                rows.is_key_intact(txn, key, value)
             };
             require(is_intact, key).or_fault("scan rows", self.view.path())?;
         }
@@ -384,17 +394,18 @@ impl<'v, 's> Merge<'v, 's> {
         cursor.next = match found {
             None => None,
             Some((stored_key, stored_value)) => {
-                let entry = match self.span.by_value {
-                    true => index::parse(stored_key, stored_value).map(|parsed| ScanEntry {
+                let entry = if self.span.by_value {
+                    index::parse(stored_key, stored_value).map(|parsed| ScanEntry {
                         class: parsed.class,
                         user_key: parsed.user_key,
                         stored: None,
-                    }),
-                    false => stored_key.get(PREFIX_BYTES..).map(|user_key| ScanEntry {
+                    })
+                } else {
+                    stored_key.get(PREFIX_BYTES..).map(|user_key| ScanEntry {
                         class: user_key,
                         user_key,
                         stored: Some(stored_value),
-                    }),
+                    })
                 };
                 let unknown = || row::broken(stored_key, "malformed table entry", path);
                 Some(entry.ok_or_else(unknown)?)
@@ -407,7 +418,8 @@ impl<'v, 's> Merge<'v, 's> {
     }
 
     fn candidate(&self, shard: ShardId, entry: &ScanEntry<'v>) -> Result<Candidate<'v>, Fault> {
-        let (View { rows, txn, .. }, path) = (self.view, self.view.path());
+        let View { rows, txn, .. } = self.view;
+        let path = self.view.path();
         let row_key = || key::row(shard, self.collection, entry.user_key);
         let row: Row<'v> = match entry.stored {
             Some(stored) => Row::open(self.collection, entry.user_key, stored)

@@ -50,7 +50,8 @@ impl<'t> PartitionReader<'t> {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> Result<impl Iterator<Item = Result<Keyed<'t>, Fault>> + use<'t>, Fault> {
-        let (id, path) = (self.id(kind), self.rows.tables.path());
+        let id = self.id(kind);
+        let path = self.rows.tables.path();
         let rows = self.stored(kind, start, end)?;
         let rows = rows.take_while(move |found| match (self.interrupt, found) {
             (Some(interrupt), Ok((key, stored))) => interrupt.allows_row(key.len() + stored.len()),

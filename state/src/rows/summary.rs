@@ -151,7 +151,7 @@ impl Summary {
     /// Whether any collection records history in this shard.
     pub(crate) fn has_history(&self, shard: ShardId) -> bool {
         let next = self.metadata.range((shard, CollectionId(0))..).next();
-        next.is_some_and(|((its, _), _)| *its == shard)
+        next.is_some_and(|((next_shard, _), _)| *next_shard == shard)
     }
 
     pub(crate) fn time_offset(&self, shard: ShardId) -> TimeOffset {
@@ -172,7 +172,8 @@ impl Summary {
 
     /// Reads the summary from the rows.
     pub(crate) fn load(rows: &RowTable, txn: &RoTxn<'_>) -> Result<Self, Fault> {
-        let (mut summary, path) = (Self::default(), rows.tables.path());
+        let mut summary = Self::default();
+        let path = rows.tables.path();
         for (shard, record) in Shard::read_all(&rows.tables, txn)? {
             summary.highest_sequence = summary.highest_sequence.max(record.sequence);
             summary.set_time_offset(shard, record.time_offset);
@@ -205,7 +206,8 @@ impl Summary {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Option<()> {
-        let (partition, value) = ((shard, id.base()), || value.map(Bytes::copy_from_slice));
+        let partition = (shard, id.base());
+        let value = || value.map(Bytes::copy_from_slice);
         match id.kind()? {
             RowKind::Metadata => {
                 let old = self.metadata.remove(&partition);
@@ -218,10 +220,14 @@ impl Summary {
             RowKind::Lease => {
                 let lease = LeaseId::new(u64::from_be_bytes(key.try_into().ok()?))?;
                 let record = value().map(LeaseRecord::from_bytes).transpose().ok()?;
-                let size = record.as_ref().map(|it| LeaseSize { rows: it.rows, bytes: it.bytes });
+                let size = record
+                    .as_ref()
+                    .map(|record| LeaseSize { rows: record.rows, bytes: record.bytes });
                 self.record_lease_size((shard, id.base(), lease), size);
-                let renewal =
-                    record.map(|it| Renewal { id: it.renewal, remaining_ms: it.remaining_ms });
+                let renewal = record.map(|record| Renewal {
+                    id: record.renewal,
+                    remaining_ms: record.remaining_ms,
+                });
                 self.record_lease((shard, id.base(), lease), renewal);
             }
             RowKind::Change | RowKind::Expiry => {
@@ -240,10 +246,10 @@ impl Summary {
     fn record_lease_size(&mut self, key: LeaseKey, size: Option<LeaseSize>) {
         let is_large =
             |size: &LeaseSize| size.rows >= LARGE_LEASE.rows || size.bytes >= LARGE_LEASE.bytes;
-        match size.filter(is_large) {
-            Some(size) => drop(self.large_leases.insert(key, size)),
-            None if self.large_leases.contains_key(&key) => drop(self.large_leases.remove(&key)),
-            None => {}
+        if let Some(size) = size.filter(is_large) {
+            self.large_leases.insert(key, size);
+        } else if self.large_leases.contains_key(&key) {
+            self.large_leases.remove(&key);
         }
     }
 
@@ -273,7 +279,8 @@ impl Summary {
             let partition = (shard, id.base());
             let reader = PartitionReader { rows, txn, partition, interrupt: None };
             let first = reader.first(kind, b"")?;
-            let number = first.map(|(key, _)| reader.split_number(key)).transpose()?.map(|it| it.0);
+            let split = first.map(|(key, _)| reader.split_number(key)).transpose()?;
+            let number = split.map(|(number, _)| number);
             if kind == RowKind::Expiry {
                 let offset = self.time_offset(shard);
                 let entry = |expiry_ms| (offset.to_group_time(expiry_ms), partition);

@@ -250,10 +250,8 @@ impl RowTable {
         last: &[u8],
         keys_max: usize,
     ) -> Result<Vec<Vec<u8>>, Fault> {
-        let from = match last.starts_with(prefix) {
-            true => Bound::Excluded(last),
-            false => Bound::Included(prefix),
-        };
+        let from =
+            if last.starts_with(prefix) { Bound::Excluded(last) } else { Bound::Included(prefix) };
         let past = key::past_prefix(prefix);
         let past = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         self.range(txn, &(from, past))
@@ -262,8 +260,12 @@ impl RowTable {
     }
 
     /// Whether a partition has rows, according to its counts.
-    pub(crate) fn has_rows(&mut self, txn: &RoTxn<'_>, of: Partition) -> Result<bool, Fault> {
-        Ok(self.counts.get(txn, of)?.is_some_and(|counts| counts.rows > 0))
+    pub(crate) fn has_rows(
+        &mut self,
+        txn: &RoTxn<'_>,
+        partition: Partition,
+    ) -> Result<bool, Fault> {
+        Ok(self.counts.get(txn, partition)?.is_some_and(|counts| counts.rows > 0))
     }
 
     /// Passes the row under `row_key` to `inspect`, and returns what [`Self::set`] needs to replace
@@ -302,7 +304,8 @@ impl RowTable {
     /// change log and the expiry index grow at their ends, one end for each shard.
     fn shares_page(&mut self, txn: &RoTxn<'_>, target: &Target<'_>) -> Result<bool, Fault> {
         let partition = (target.shard, target.collection.base());
-        let is_ordered = || self.summary.metadata(partition).is_some_and(|it| it.ordered);
+        let is_ordered =
+            || self.summary.metadata(partition).is_some_and(|metadata| metadata.ordered);
         Ok(match target.collection.kind() {
             Some(RowKind::Change | RowKind::Metadata) => self.memtable.is_busy() || is_ordered(),
             Some(RowKind::Expiry) => self.memtable.is_busy(),
@@ -440,7 +443,7 @@ impl RowTable {
         *record = (counts.rows > 0).then_some(counts);
         if collection.kind() != Some(RowKind::User) {
             let recorded =
-                self.summary.record((shard, collection), user_key, new.map(|it| it.value));
+                self.summary.record((shard, collection), user_key, new.map(|row| row.value));
             recorded.ok_or_else(|| row::broken(row_key, "malformed system row", tables.path()))?;
         }
         Ok(())

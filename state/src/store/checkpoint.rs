@@ -129,7 +129,8 @@ impl Shared {
         let Some(last) = position.last.filter(|last| Some(*last) > durable) else { return Ok(()) };
         while !self.options.log.wait_until(last.index, LOG_TIMEOUT) {
             self.check_wanted()?;
-            let (group, index) = (self.options.group, last.index);
+            let group = self.options.group;
+            let index = last.index;
             tracing::warn!(%group, index, "a checkpoint is waiting for the log to be flushed");
         }
         Ok(())

@@ -47,7 +47,8 @@ impl Store {
 
     /// Verifies the owner, the pages and all rows of a received copy. Blocks on the disk.
     pub fn accept_copy(&self, copy: IncomingCopy) -> Result<AcceptedCopy, BadSnapshot> {
-        let (context, owner) = (self.shared.install_context(), self.shared.options.origin());
+        let context = self.shared.install_context();
+        let owner = self.shared.options.origin();
         install::verify(&context, copy.0, &owner).map(AcceptedCopy)
     }
 

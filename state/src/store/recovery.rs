@@ -229,15 +229,18 @@ fn decide(
         expected,
     };
     if marker.cluster != owner.cluster {
-        let (found, expected) = (marker.cluster.to_string(), owner.cluster.to_string());
+        let found = marker.cluster.to_string();
+        let expected = owner.cluster.to_string();
         return Err(foreign("cluster", found, expected));
     }
     if marker.group != owner.group {
-        let (found, expected) = (marker.group.to_string(), owner.group.to_string());
+        let found = marker.group.to_string();
+        let expected = owner.group.to_string();
         return Err(foreign("group", found, expected));
     }
     if marker.incarnation != owner.incarnation {
-        let (found, expected) = (marker.incarnation.to_string(), owner.incarnation.to_string());
+        let found = marker.incarnation.to_string();
+        let expected = owner.incarnation.to_string();
         return Err(foreign("incarnation", found, expected));
     }
     let whole = marker.clean || marker.boot_id == owner.boot_id;

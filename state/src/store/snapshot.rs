@@ -78,7 +78,8 @@ impl Store {
         files.retain(|file| is_unwanted(file) && file.header().last_index() <= index);
 
         for file in files {
-            let (group, bytes) = (self.group(), file.bytes());
+            let group = self.group();
+            let bytes = file.bytes();
             tracing::info!(%group, bytes, "deleting a snapshot");
             self.shared.snapshots.forget(&file);
             file.remove().inspect_err(|fault| self.shared.health.fail_unless_closing(fault))?;

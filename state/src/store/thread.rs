@@ -146,7 +146,8 @@ impl StateWorker {
             self.is_interrupted = true;
             if fault.is_disk_full() {
                 // The next start needs what the failed transaction has taken.
-                let _reported_below = shared.gate.environment().and_then(|it| it.trim());
+                let _reported_below =
+                    shared.gate.environment().and_then(|environment| environment.trim());
             }
             shared.health.fail_unless_closing(fault);
         })

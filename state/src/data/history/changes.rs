@@ -52,7 +52,8 @@ impl View {
         request: &ChangeRequest<'_>,
         shards: &[(ShardId, u64)],
     ) -> Result<Result<ReadOutput, QueryError>, Fault> {
-        let (mut logs, mut newest) = (Vec::new(), self.rows.summary.highest_sequence);
+        let mut logs = Vec::new();
+        let mut newest = self.rows.summary.highest_sequence;
         for &(shard, sequence) in shards {
             let reader = self.reader((shard, request.collection));
             let Some(metadata) = self.rows.summary.metadata(reader.partition) else {
@@ -72,8 +73,11 @@ impl View {
             }
         }
         // Holds each log under the version of its next change. All start at 0, to be read first.
-        let mut heap = BinaryHeap::from_iter((0..logs.len()).map(|log| Reverse((0, log))));
-        let (mut events, mut bytes, mut scanned, mut position) = (Vec::new(), 0, 0, 0);
+        let mut heap: BinaryHeap<_> = (0..logs.len()).map(|log| Reverse((0, log))).collect();
+        let mut events = Vec::new();
+        let mut bytes = 0;
+        let mut scanned = 0;
+        let mut position = 0;
         let mut skipped_bytes = 0;
         while let Some(Reverse((version, number))) = heap.pop() {
             let is_full = bytes >= or_tiny(RANGE_BYTES_MAX, 256)
@@ -84,8 +88,8 @@ impl View {
             }
             position = version;
             let (reader, log) = logs.get_mut(number).expect("the heap holds indexes of logs");
-            let is_next = |it: &Result<(ChangeKey<'_>, _), _>| {
-                it.as_ref().map_or(true, |(change, _)| change.version == version)
+            let is_next = |entry: &Result<(ChangeKey<'_>, _), _>| {
+                entry.as_ref().map_or(true, |(change, _)| change.version == version)
             };
             let mut skipped = 0;
             while let Some((change, row)) = log.next_if(is_next).transpose()? {
@@ -132,7 +136,7 @@ impl View {
             }
             (EventKind::Put, None) => {
                 let written =
-                    reader.row_at(key, end_of(version))?.filter(|it| it.version == version);
+                    reader.row_at(key, end_of(version))?.filter(|row| row.version == version);
                 owned(written.ok_or_else(|| reader.corrupt("HISTORY-1: a put has no value"))?)
             }
             (EventKind::Delete(_), _) => {

@@ -42,13 +42,15 @@ impl<'t> PartitionReader<'t> {
         let index = self.index_since(point);
         let changed = point.map(|point| ChangedKeys::since(self, range, point, index.as_ref()));
         let mut changed = changed.transpose()?;
-        let mut next_undone = |start: &[u8]| changed.as_mut().map_or(Ok(None), |it| it.seek(start));
+        let mut next_undone =
+            |start: &[u8]| changed.as_mut().map_or(Ok(None), |keys| keys.seek(start));
         let mut live_rows = self.user_rows(range)?.fuse();
-        let (mut live, mut undone) = (live_rows.next().transpose()?, next_undone(&range.start)?);
+        let mut live = live_rows.next().transpose()?;
+        let mut undone = next_undone(&range.start)?;
         loop {
             let is_first = |key: &mut Vec<u8>| live.is_none_or(|(live_key, _)| **key <= *live_key);
             let goes_on = if let Some(key) = undone.take_if(is_first) {
-                let current = live.take_if(|(live_key, _)| **live_key == *key).map(|it| it.1);
+                let current = live.take_if(|(live_key, _)| **live_key == *key).map(|(_, row)| row);
                 undone = next_undone(&[&key[..], &[0]].concat())?;
                 self.rewind(&key, current, point)?.is_none_or(|row| visit(&key, row))
             } else if let Some((key, current)) = live.take() {
@@ -96,7 +98,9 @@ impl<'t> PartitionReader<'t> {
         point: Point,
         now_ms: &dyn Fn() -> u64,
     ) -> Result<(Vec<row::Row>, bool), Fault> {
-        let (mut rows, mut bytes, mut more) = (Vec::new(), 0, false);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         self.visit_at(&read.range, point, |key, row| {
             more = rows.len() >= read.limit as usize || bytes >= RANGE_BYTES_MAX;
             if !more {

@@ -63,8 +63,8 @@ impl ResultReader<'_> {
             Stop::Rejected(..) => Failed::Query(QueryError::TooLarge),
             Stop::Fault(fault) => Failed::Fault(fault),
         })?;
-        let (revision, branches) = (planner.metadata.revision, planner.branches);
-        self.read(txn, &TxnOutcome { revision, changed: false, branches })
+        let revision = planner.metadata.revision;
+        self.read(txn, &TxnOutcome { revision, changed: false, branches: planner.branches })
     }
 
     /// Reads the results of a transaction that ran with this outcome.
@@ -73,9 +73,12 @@ impl ResultReader<'_> {
         if outcome.revision > metadata.revision {
             return Err(Failed::Query(QueryError::FutureRevision { current: metadata.revision }));
         }
-        let before = |operation| match outcome.changed {
-            true => Some((outcome.revision, operation)),
-            false => end_of(outcome.revision),
+        let before = |operation| {
+            if outcome.changed {
+                Some((outcome.revision, operation))
+            } else {
+                end_of(outcome.revision)
+            }
         };
         let mut bytes = 0;
         TxnResults::collect(txn, &outcome.branches, |number, op| {
@@ -110,7 +113,8 @@ impl ResultReader<'_> {
             }
             TxnOp::Select(read) => self.select(read, point)?,
             TxnOp::Write { operation, previous, .. } => {
-                let (key, is_put) = (operation.key(), matches!(operation, Operation::Put { .. }));
+                let key = operation.key();
+                let is_put = matches!(operation, Operation::Put { .. });
                 let written = if is_put { None } else { row_at(key, end_of(revision))? };
                 let previous = if *previous { row_at(key, point)? } else { None };
                 OpResult::Written { value: written.map(|row| row.value), previous }
@@ -120,8 +124,10 @@ impl ResultReader<'_> {
                 OpResult::Written { value: counter.map(|row| row.value), previous: None }
             }
             TxnOp::Delete { previous: with_previous, .. } => {
-                let (mut count, mut previous) = (0, Vec::new());
-                let [first, past] = [number, number + 1].map(|it| change_key(revision, it, b""));
+                let mut count = 0;
+                let mut previous = Vec::new();
+                let first = change_key(revision, number, b"");
+                let past = change_key(revision, number + 1, b"");
                 // Without a change, the point is in a later revision, whose changes are not ours.
                 let log = self.reader.range(RowKind::Change, &first, Some(&past))?;
                 for found in log.take_while(|_| changed) {

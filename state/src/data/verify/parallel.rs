@@ -63,7 +63,7 @@ pub(crate) fn is_sound(
     let findings: Vec<Findings> = thread::scope(|scope| {
         // The others do the work of a thread that cannot start.
         let start = |_| thread::Builder::new().name("verify".to_owned()).spawn_scoped(scope, help);
-        let helpers = Vec::from_iter((1..threads).flat_map(start));
+        let helpers: Vec<_> = (1..threads).flat_map(start).collect();
         let own = verify_other_tables(view, &mut report).and_then(|()| ranges.scan(view));
         let others = helpers.into_iter().map(|helper| helper.join().expect("checks do not panic"));
         others.chain([own]).collect::<Result<_, Fault>>()

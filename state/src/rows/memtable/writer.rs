@@ -191,12 +191,13 @@ impl Memtable {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(()) };
         let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
         tables.rows.delete_range(txn, &bounds).or_fault("delete rows", tables.path())?;
-        let buffered = self.buffered.range(bounds).map(|(key, _)| key.clone());
-        for row_key in Vec::from_iter(buffered) {
+        let buffered: Vec<_> = self.buffered.range(bounds).map(|(key, _)| key.clone()).collect();
+        for row_key in buffered {
             self.buffered.remove(&row_key);
             self.writer.placed.insert(row_key);
         }
-        let merged = Vec::from_iter(keys.iter().filter(|key| self.writer.was_merged(key)).cloned());
+        let merged: Vec<_> =
+            keys.iter().filter(|key| self.writer.was_merged(key)).cloned().collect();
         self.writer.placed.extend(merged);
         self.writer.changed += keys.len();
         // Keep merging in a table that only shrinks, so that its records are deleted too.
@@ -275,8 +276,8 @@ impl Memtable {
         if self.writer.pass.is_none() && recent > most {
             self.writer.pass = self.writer.next_pass();
         }
-        let (bytes, changed) =
-            (mem::take(&mut self.writer.recorded_bytes), mem::take(&mut self.writer.changed));
+        let bytes = mem::take(&mut self.writer.recorded_bytes);
+        let changed = mem::take(&mut self.writer.changed);
         // Merging could delete this transaction's own records: see `table::loose`.
         if bytes < RECORDED_BYTES_MAX * 3 / 2 {
             let rows_max = changed + SLICE_ROWS;
@@ -323,7 +324,9 @@ impl Memtable {
         bytes_max: usize,
         rows_max: usize,
     ) -> Result<usize, Fault> {
-        let (mut bytes, mut rows, mut row) = (0, 0, Vec::new());
+        let mut bytes = 0;
+        let mut rows = 0;
+        let mut row = Vec::new();
         while let Some(pass) =
             self.writer.pass.as_mut().filter(|_| bytes < bytes_max && rows < rows_max)
         {
@@ -368,7 +371,8 @@ impl Memtable {
     ) -> Result<(), Fault> {
         let Some((band, end)) = self.writer.merged else { return Ok(()) };
         let fault = "delete recent rows";
-        let (first, past) = (band.key(0), band.key(end));
+        let first = band.key(0);
+        let past = band.key(end);
         let merged = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
         let mut records = tables.recent.range(txn, &merged).or_fault(fault, tables.path())?;
         let left = records.nth(records_max).transpose().or_fault(fault, tables.path())?;

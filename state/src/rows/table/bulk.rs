@@ -63,7 +63,8 @@ impl RowTable {
 
         let Self { tables, indexed, counts, memtable, blobs, summary, .. } = self;
         let path = tables.path();
-        let (mut keys, mut entries) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut entries = Vec::new();
         let mut left = rows_max;
         let mut pointers = Vec::new();
         let rows = memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?;
@@ -74,12 +75,13 @@ impl RowTable {
             let (shard, collection, user_key) =
                 key::split(row_key).ok_or_else(|| broken("key is too short"))?;
             let row = Row::open(collection, user_key, stored).map_err(broken)?;
-            if indexed.get(txn, collection)?.as_ref().is_some_and(|it| it.covers(row_key)) {
+            if indexed.get(txn, collection)?.as_ref().is_some_and(|index| index.covers(row_key)) {
                 entries.push(index::entry(shard, collection, user_key, row.value).key);
             }
             let record = counts.get(txn, (shard, collection))?;
-            let counted =
-                record.as_mut().and_then(|it| it.subtract(row.counted_bytes(user_key), row.check));
+            let counted = record
+                .as_mut()
+                .and_then(|counts| counts.subtract(row.counted_bytes(user_key), row.check));
             counted.ok_or_else(|| broken("K3: row was never counted"))?;
             record.take_if(|counts| counts.rows == 0);
             summary.record((shard, collection), user_key, None);
@@ -106,7 +108,8 @@ impl RowTable {
         let Some(first) = keys.first() else { return Ok(true) };
         let (shard, collection, _) = self.split(first)?;
         let Self { tables, counts, memtable, summary, .. } = self;
-        let (bounds, path) = ((Bound::Included(&first[..]), Bound::Unbounded), tables.path());
+        let bounds = (Bound::Included(&first[..]), Bound::Unbounded);
+        let path = tables.path();
         let record = counts.get(txn, (shard, collection))?;
         let mut left = record.unwrap_or_default();
         let mut stored = memtable.range(tables, txn, &bounds).or_fault("remove rows", path)?;
