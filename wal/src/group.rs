@@ -80,7 +80,8 @@ where
     pub(crate) fn clamp(&self, requested: &Range<u64>) -> (u64, Seen) {
         let span = self.span.read();
         // An empty log has nothing between first and next.
-        let (start, end) = (requested.start.max(span.first), requested.end.min(span.next()));
+        let start = requested.start.max(span.first);
+        let end = requested.end.min(span.next());
         (start, Seen { epoch: span.epoch, end: end.max(start) })
     }
 
@@ -118,7 +119,8 @@ where
         let records = self.records();
         let mut entries = Vec::new();
         let mut full = false;
-        let (from, to) = (self.entry_key(range.start), self.entry_key(range.end - 1));
+        let from = self.entry_key(range.start);
+        let to = self.entry_key(range.end - 1);
         self.inner.shared.store.scan(Table::Log, &from, &to, &mut |key, record| {
             full = !budget.spend(record.len());
             if full {

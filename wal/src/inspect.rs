@@ -258,7 +258,8 @@ impl Inspector {
         while let Some(start) = next.filter(|start| range.contains(start)) {
             let mut visited = 0;
             let mut resume = None;
-            let (from, to) = (Key::entry(gid, start), Key::entry(gid, range.end - 1));
+            let from = Key::entry(gid, start);
+            let to = Key::entry(gid, range.end - 1);
             self.store.scan(Table::Log, &from, &to, &mut |key, record| {
                 if visit(key, record)?.is_break() {
                     return Ok(ControlFlow::Break(()));

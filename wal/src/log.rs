@@ -167,7 +167,8 @@ where
         let permit = self.reserve(OP_BYTES).await?;
         let cut = self.group.cut(last_log_id.as_ref());
         let Some((from, reached)) = cut else { return Ok(()) };
-        let (from, to) = (self.group.entry_key(from), self.group.entry_key(u64::MAX));
+        let from = self.group.entry_key(from);
+        let to = self.group.entry_key(u64::MAX);
         let change = Change::Delete { table: Table::Log, from, to };
         let op = Op { reached: Some(reached), ..self.op(vec![change], permit) };
         CrashPoint::TailCutting.reached();

@@ -92,9 +92,12 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
     /// Checks the entries from `begin` on. Returns the first index (`begin` if there is no
     /// entry), the last log id and the sizes.
     fn walk(&self, begin: u64) -> Result<(u64, Option<LogIdOf<C>>, SizeIndex), Fault> {
-        let (mut first, mut next, mut last) = (begin, begin, None);
+        let mut first = begin;
+        let mut next = begin;
+        let mut last = None;
         let mut sizes = SizeIndex::default();
-        let (from, to) = (Key::entry(self.gid, begin), Key::entry(self.gid, u64::MAX));
+        let from = Key::entry(self.gid, begin);
+        let to = Key::entry(self.gid, u64::MAX);
         self.store.scan(Table::Log, &from, &to, &mut |key, record| {
             let index = self.index(key)?;
             if last.is_none() {
@@ -119,8 +122,10 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
     /// Returns the purged entries that are still stored, because their deletion was interrupted.
     pub(crate) fn leftover(&self, span: &Span<C>) -> Result<Option<RangeInclusive<u64>>, Fault> {
         let Some(purged) = &span.purged else { return Ok(None) };
-        let (mut first, mut last) = (None, None);
-        let (from, to) = (Key::entry(self.gid, 0), Key::entry(self.gid, purged.index));
+        let mut first = None;
+        let mut last = None;
+        let from = Key::entry(self.gid, 0);
+        let to = Key::entry(self.gid, purged.index);
         self.store.scan(Table::Log, &from, &to, &mut |key, _record| {
             first.get_or_insert_with(|| self.index(key));
             last = Some(self.index(key));

@@ -110,14 +110,16 @@ fn check_entries(
         Some(next) => Key::entry(gid, next),
         None => Key::entry(GroupId(gid.0.saturating_add(1)), 0),
     });
-    let (mut read, mut previous, mut gaps) = (0, last, Vec::new());
+    let mut read = 0;
+    let mut previous = last;
+    let mut gaps = Vec::new();
     store.scan(Table::Log, &from, &Key::MAX, &mut |key, record| {
         read += 1;
         let (gid, index) = key::parse_entry(key)
             .ok_or_else(|| corrupt(store, format!("unknown key {}", key.escape_ascii())))?;
         record::unseal(key, record)
             .map_err(|bad| corrupt(store, format!("group {gid}: entry {index}: {bad}")))?;
-        let before = previous.filter(|(its, _)| *its == gid).map(|(_, before)| before);
+        let before = previous.filter(|(group, _)| *group == gid).map(|(_, before)| before);
         if before.is_some_and(|before| before.checked_add(1) != Some(index)) {
             gaps.push((gid, index));
         }

@@ -226,15 +226,19 @@ impl Wal {
     ///
     /// Blocks on the disk.
     pub fn forget(&self, gid: GroupId) -> Result<(), Fault> {
-        let (owner, store) = (self.own(gid)?, &self.inner.shared.store);
+        let owner = self.own(gid)?;
+        let store = &self.inner.shared.store;
         let delete = |table, from, to| {
             let changes = vec![Change::Delete { table, from, to }];
             let op = Op { changes, ends_sweep: true, ..Op::empty(Arc::clone(&owner)) };
             self.write(op).or_fault("delete log", store.path())
         };
-        let [purged, committed] = [Fact::Purged, Fact::Committed].map(|it| Key::fact(gid, it));
+        let purged = Key::fact(gid, Fact::Purged);
+        let committed = Key::fact(gid, Fact::Committed);
         delete(Table::Groups, committed, committed)?;
-        let (mut slices, mut entries, end) = (Vec::new(), 0, Key::entry(gid, u64::MAX));
+        let mut slices = Vec::new();
+        let mut entries = 0;
+        let end = Key::entry(gid, u64::MAX);
         store.scan(Table::Log, &Key::entry(gid, 0), &end, &mut |key, _record| {
             if entries % self.inner.options.purge_slice.max(1) == 0 {
                 slices.extend(key::parse_entry(key).map(|(_, index)| Key::entry(gid, index)));
@@ -251,7 +255,9 @@ impl Wal {
     /// Blocks until the operation is durable.
     fn write(&self, op: Op) -> io::Result<()> {
         let (sender, finished) = mpsc::sync_channel(1);
-        let done: Done = Box::new(move |result| drop(sender.send(result)));
+        let done: Done = Box::new(move |result| {
+            let _ = sender.send(result);
+        });
         self.inner.shared.queue.push(Op { done: Some(done), ..op });
         while self.inner.is_inline() && self.drive() {}
         finished.recv().map_err(io::Error::other)?
@@ -287,7 +293,7 @@ impl Inner {
             Running::Thread(handle) => {
                 let handle = handle.lock().take();
                 // A callback may drop the last log on the writer's own thread.
-                let handle = handle.filter(|it| it.thread().id() != thread::current().id());
+                let handle = handle.filter(|handle| handle.thread().id() != thread::current().id());
                 if let Some(Err(_panic)) = handle.map(JoinHandle::join) {
                     tracing::error!("the log writer panicked");
                 }

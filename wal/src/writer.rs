@@ -246,7 +246,8 @@ impl Writer {
             sweep.left = slice_end + 1..=end;
             self.sweeps.push_back(sweep);
         }
-        let (from, to) = (Key::entry(gid, start), Key::entry(gid, slice_end));
+        let from = Key::entry(gid, start);
+        let to = Key::entry(gid, slice_end);
         Some(Change::Delete { table: Table::Log, from, to })
     }
 

@@ -154,9 +154,10 @@ impl LmdbStore {
 
 /// Reads the batches that the journal holds after the checkpoint.
 fn replay(path: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
-    match checkpointed.in_use {
-        true => journal::read(path, checkpointed),
-        false => Ok(Generation { last: checkpointed.last, ..Generation::default() }),
+    if checkpointed.in_use {
+        journal::read(path, checkpointed)
+    } else {
+        Ok(Generation { last: checkpointed.last, ..Generation::default() })
     }
 }
 

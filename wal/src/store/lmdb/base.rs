@@ -213,7 +213,9 @@ impl View {
         if body.len() != CHECKPOINT_BYTES {
             return Err(bad(format!("invalid length {}", body.len())));
         }
-        let (salt, last, in_use) = (body.get_u64(), body.get_u64(), body.get_u8() != 0);
+        let salt = body.get_u64();
+        let last = body.get_u64();
+        let in_use = body.get_u8() != 0;
         Ok(Some(Checkpoint { salt, last, in_use }))
     }
 

@@ -47,7 +47,8 @@ pub(super) fn encode(changes: &[Change]) -> Option<Vec<u8>> {
 pub(super) fn decode(mut batch: Bytes) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
     while batch.has_remaining() {
-        let (table, key_bytes) = (batch.try_get_u8().ok()?, batch.try_get_u8().ok()?);
+        let table = batch.try_get_u8().ok()?;
+        let key_bytes = batch.try_get_u8().ok()?;
         let stored = take(&mut batch, key_bytes.into())?;
         let (table, key) = match table {
             1 => (Table::Groups, key::parse_fact(&stored).map(|(gid, fact)| Key::fact(gid, fact))),

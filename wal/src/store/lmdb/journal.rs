@@ -137,7 +137,8 @@ pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generat
     // Only the next batch, whose sync was interrupted, may have left sectors behind (J2).
     let beyond = sectors.iter().flatten().map(|sector| sector.batch).max();
     if beyond > Some(left.last + 1) {
-        let (lost, seen) = (left.last + 1, beyond.unwrap_or_default());
+        let lost = left.last + 1;
+        let seen = beyond.unwrap_or_default();
         return Err(damaged(format!("batch {lost} is incomplete, but batch {seen} exists")));
     }
     Ok(left)
