@@ -94,14 +94,14 @@ pub fn of_entry(costs: &[u64], rest_max: u64) -> u64 {
 pub fn of_keys(action: &Action) -> u64 {
     match action {
         Action::Write { operation, lifetime, ordered } if operation.grows_state() => {
-            of_key(operation.key().len(), operation.size(), *lifetime, *ordered)
+            key_cost(operation.key().len(), operation.size(), *lifetime, *ordered)
         }
         Action::Txn(txn) => {
             let cost = |op: &TxnOp| match op {
                 TxnOp::Write { operation, lifetime, .. } => {
-                    of_key(operation.key().len(), operation.size(), *lifetime, true)
+                    key_cost(operation.key().len(), operation.size(), *lifetime, true)
                 }
-                TxnOp::Push(push) => of_pushed_keys(push),
+                TxnOp::Push(push) => pushed_keys_cost(push),
                 _ => 0,
             };
             txn.all_ops().map(cost).sum()
@@ -111,16 +111,16 @@ pub fn of_keys(action: &Action) -> u64 {
 }
 
 /// The command does not contain the entries' keys, so this includes their copies in the rows.
-fn of_pushed_keys(push: &Push) -> u64 {
+fn pushed_keys_cost(push: &Push) -> u64 {
     let key_bytes = push.entry_key_bytes();
     let entries = push.values.iter().map(|value| {
         let in_row = KEY_COST * key_bytes as u64;
-        in_row + of_key(key_bytes, key_bytes + value.len(), push.lifetime, true)
+        in_row + key_cost(key_bytes, key_bytes + value.len(), push.lifetime, true)
     });
-    of_key(push.key.len(), push.key.len(), Lifetime::Forever, true) + entries.sum::<u64>()
+    key_cost(push.key.len(), push.key.len(), Lifetime::Forever, true) + entries.sum::<u64>()
 }
 
-fn of_key(key_bytes: usize, row_bytes: usize, lifetime: Lifetime, has_history: bool) -> u64 {
+fn key_cost(key_bytes: usize, row_bytes: usize, lifetime: Lifetime, has_history: bool) -> u64 {
     let copy_bytes = KEY_COST * key_bytes as u64;
     let history_bytes = if has_history { 2 * copy_bytes } else { 0 };
     let lifetime_bytes = match lifetime {
@@ -128,7 +128,7 @@ fn of_key(key_bytes: usize, row_bytes: usize, lifetime: Lifetime, has_history: b
         Lifetime::Ttl(_) => copy_bytes,
         Lifetime::Lease(_) => {
             let size = LeaseSize { rows: 1, bytes: row_bytes as u64 };
-            copy_bytes + Tally::of_lease(size).added_bytes
+            copy_bytes + Tally::for_lease(size).added_bytes
         }
     };
     history_bytes + lifetime_bytes
@@ -147,7 +147,7 @@ impl View {
             None => return Ok(None),
             Some(Deletion::Expired) => (Tally::default(), false),
             Some(Deletion::Ranges(ranges)) => {
-                let tally = Tally::of_ranges(reader, &ranges, bytes_max)?;
+                let tally = Tally::for_ranges(reader, &ranges, bytes_max)?;
                 let is_divisible = tally.rows > 1;
                 (tally, is_divisible)
             }
@@ -161,7 +161,7 @@ impl View {
                 let lease =
                     reader.lease(id)?.filter(|lease| ends(lease.remaining_ms, lease.renewal));
                 let Some(lease) = lease else { return Ok(None) };
-                (Tally::of_lease(LeaseSize { rows: lease.rows, bytes: lease.bytes }), false)
+                (Tally::for_lease(LeaseSize { rows: lease.rows, bytes: lease.bytes }), false)
             }
         };
         Ok(Some(DeleteCost { bytes: self.bytes_of(&tally)?, is_divisible }))
@@ -196,7 +196,7 @@ impl View {
     /// Estimates the space that the end of the group's largest lease takes. Small ones count as 0.
     pub fn lease_end_bytes(&self) -> Result<u64, Fault> {
         let mut costs =
-            self.summary().large_leases().map(|size| self.bytes_of(&Tally::of_lease(size)));
+            self.summary().large_leases().map(|size| self.bytes_of(&Tally::for_lease(size)));
         costs.try_fold(0, |largest, cost| Ok(cost?.max(largest)))
     }
 
@@ -262,7 +262,7 @@ fn costly_writes(action: &Action) -> BTreeSet<&[u8]> {
 }
 
 impl Tally {
-    fn of_ranges(
+    fn for_ranges(
         reader: PartitionReader<'_>,
         ranges: &[KeyRange],
         bytes_max: u64,
@@ -292,7 +292,7 @@ impl Tally {
     }
 
     /// A lease does not record how its bytes divide into keys and values. This assumes long keys.
-    fn of_lease(size: LeaseSize) -> Self {
+    fn for_lease(size: LeaseSize) -> Self {
         let LeaseSize { rows, bytes } = size;
         let key_bytes = bytes.min(rows * KEY_BYTES_MAX as u64);
         Self {

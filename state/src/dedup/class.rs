@@ -59,7 +59,7 @@ impl Class {
     ) -> Result<Self, Fault> {
         let mut loaded = Self {
             class,
-            lifetime: Lifetime::of(class),
+            lifetime: Lifetime::for_class(class),
             floor_ms: read_number(tables, txn, floor_key(class))?,
             skipped_to_ms: read_number(tables, txn, KEY_SKIPPED_TO)?.unwrap_or(0),
             rows: Rows::load(class, tables, txn)?,

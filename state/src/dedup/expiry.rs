@@ -16,7 +16,7 @@ pub(super) struct Lifetime {
 }
 
 impl Lifetime {
-    pub(super) fn of(class: RequestClass) -> Self {
+    pub(super) fn for_class(class: RequestClass) -> Self {
         let (ttl, skew) = match class {
             RequestClass::Internal => (INTERNAL_ID_TTL, INTERNAL_ID_SKEW),
             RequestClass::Client => (CLIENT_ID_TTL, CLIENT_ID_SKEW),
@@ -39,7 +39,7 @@ impl View {
             let rows = self.tables.dedup.prefix_iter(&self.txn, &[class.tag()]);
             let oldest = rows.and_then(|mut rows| rows.next().transpose());
             let Some((key, _)) = oldest.or_fault("read dedup rows", self.path())? else { continue };
-            let Lifetime { ttl_ms, skew_ms } = Lifetime::of(class);
+            let Lifetime { ttl_ms, skew_ms } = Lifetime::for_class(class);
             let age_ms = |time_ms: u64| now_ms.saturating_sub(time_ms.max(skipped_to_ms));
             if parse_key(key).is_ok_and(|(time_ms, _)| age_ms(time_ms) > ttl_ms + skew_ms) {
                 return Ok(true);

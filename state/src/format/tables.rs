@@ -54,7 +54,7 @@ impl Tables {
         let mut txn = heed.write_txn().or_fault("begin write", path)?;
         let tables = match Self::open_in(environment, &txn)? {
             Some(tables) => tables,
-            None => Self::of_each(path, |name| {
+            None => Self::open_each(path, |name| {
                 heed.create_database(&mut txn, Some(name)).or_fault("create state table", path)
             })?,
         };
@@ -86,7 +86,7 @@ impl Tables {
         if found == 0 {
             return Ok(None);
         }
-        let tables = Self::of_each(environment.path(), |name| {
+        let tables = Self::open_each(environment.path(), |name| {
             let table = heed.open_database(txn, Some(name)).or_fault("open state table", path)?;
             table.ok_or_else(|| damaged(format!("table {name} is missing")))
         })?;
@@ -118,7 +118,7 @@ impl Tables {
     }
 
     /// Builds the set of tables by calling `open` with each name.
-    fn of_each(
+    fn open_each(
         path: &Path,
         mut open: impl FnMut(&'static str) -> Result<Database<Bytes, Bytes>, Fault>,
     ) -> Result<Arc<Self>, Fault> {

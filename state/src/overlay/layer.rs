@@ -68,11 +68,11 @@ impl Layer {
         Ok(())
     }
 
-    pub(super) fn of(&self, table: Table) -> Option<&Changes> {
+    pub(super) fn changes(&self, table: Table) -> Option<&Changes> {
         self.0.get(table.slot)?.as_ref()
     }
 
-    pub(super) fn of_mut(&mut self, table: Table) -> &mut Changes {
+    pub(super) fn changes_mut(&mut self, table: Table) -> &mut Changes {
         if self.0.len() <= table.slot {
             self.0.resize(table.slot + 1, None);
         }

@@ -156,6 +156,6 @@ fn adjacent_deletes_in_any_order_leave_one_tombstone() {
         keys.iter().for_each(|key| assert!(table.delete(txn, key).unwrap()));
     });
 
-    assert_eq!(subject.layers.borrow().active.of(table).unwrap().tombstones().count(), 1);
+    assert_eq!(subject.layers.borrow().active.changes(table).unwrap().tombstones().count(), 1);
     assert_eq!(table.iter(&subject.read()).unwrap().next().unwrap().unwrap().0, last);
 }

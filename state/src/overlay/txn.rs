@@ -84,8 +84,8 @@ impl RoTxn<'_> {
         Levels {
             base: self.base(),
             database: table.database,
-            frozen: self.layers.frozen.as_ref().and_then(|frozen| frozen.of(table)),
-            active: self.layers.active.of(table),
+            frozen: self.layers.frozen.as_ref().and_then(|frozen| frozen.changes(table)),
+            active: self.layers.active.changes(table),
         }
     }
 }
@@ -131,13 +131,13 @@ impl<'e> RwTxn<'e> {
             }
         }
         Ok(match base {
-            Base::Read(_) => Target::Layer(Arc::make_mut(&mut layers.active).of_mut(table)),
+            Base::Read(_) => Target::Layer(Arc::make_mut(&mut layers.active).changes_mut(table)),
             Base::Write(txn) => Target::Direct(txn),
         })
     }
 
     pub(super) fn changes(&mut self, table: Table) -> &mut Changes {
-        Arc::make_mut(&mut self.read.layers.active).of_mut(table)
+        Arc::make_mut(&mut self.read.layers.active).changes_mut(table)
     }
 }
 

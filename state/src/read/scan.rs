@@ -113,7 +113,7 @@ impl View {
         if served.iter().any(|(shard, _)| is_loading(*shard)) {
             return Ok(Err(ReadError::Loading));
         }
-        let span = Span::of(request);
+        let span = Span::new(request);
         if span.by_value && !self.is_indexed(request.collection)? {
             return Ok(Err(ReadError::Unindexed));
         }
@@ -160,7 +160,7 @@ struct Span<'r> {
 }
 
 impl<'r> Span<'r> {
-    fn of(request: &ScanRequest<'r>) -> Self {
+    fn new(request: &ScanRequest<'r>) -> Self {
         let mut span = match request.range {
             Range::Keys(bounds) => {
                 let start = bounds.start.clone().max(bounds.prefix.clone());

@@ -72,7 +72,7 @@ impl Memtable {
             let broken = || seal::broken(key, tables.path());
             let (band, number) = record::parse(key).ok_or_else(broken)?;
             let record = seal::open(key, value).and_then(record::decode);
-            let here = record.filter(|(row_key, _)| Band::of(row_key) == band);
+            let here = record.filter(|(row_key, _)| Band::for_row(row_key) == band);
             match here.ok_or_else(broken)? {
                 (row_key, []) => memtable.buffered.remove(row_key),
                 (row_key, _) => memtable.buffered.insert(row_key, number),
@@ -112,7 +112,7 @@ fn recorded<'t>(
     txn: &'t RoTxn<'_>,
     (row_key, number): (&[u8], u64),
 ) -> heed::Result<&'t [u8]> {
-    let key = Band::of(row_key).key(number);
+    let key = Band::for_row(row_key).key(number);
     let body = recent.get(txn, &key)?.and_then(|value| seal::open(&key, value));
     let (_, row) = body.and_then(record::decode).ok_or(MdbError::Corrupted)?;
     Ok(row)

@@ -306,7 +306,7 @@ impl Shared {
     }
 
     fn limits(&self) -> Limits {
-        let limits = Limits::of(self.memory_bytes.load(Ordering::Relaxed));
+        let limits = Limits::for_memory(self.memory_bytes.load(Ordering::Relaxed));
         let checkpoint_bytes = self.checkpoint_bytes.load(Ordering::Relaxed);
         Limits { dirty_bytes: limits.dirty_bytes.min(checkpoint_bytes), ..limits }
     }

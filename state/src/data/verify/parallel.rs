@@ -55,7 +55,7 @@ pub(crate) fn is_sound(
     environment: &Environment,
     threads: u64,
 ) -> Result<bool, Fault> {
-    let ranges = Ranges::of(view)?;
+    let ranges = Ranges::new(view)?;
     let rows = &view.rows;
     let help = || ranges.scan(&View::new(RoTxn::begin(environment)?, Arc::clone(rows)));
 
@@ -83,7 +83,7 @@ pub(crate) fn is_sound(
 
 impl<'v> Ranges<'v> {
     /// Splits the rows at the keys of counts. The ranges cover all keys even if those are damaged.
-    fn of(view: &'v View) -> Result<Self, Fault> {
+    fn new(view: &'v View) -> Result<Self, Fault> {
         let counts = view.tables.counts;
         let partitions = counts.len(&view.txn).or_fault("verify counts", view.path())?;
         let step = usize::try_from(partitions / RANGES_MAX + 1).unwrap_or(usize::MAX);

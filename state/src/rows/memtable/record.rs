@@ -20,7 +20,7 @@ pub(super) struct Band(u16);
 
 impl Band {
     /// Returns the band that contains this row's shard.
-    pub(super) fn of(row_key: &[u8]) -> Self {
+    pub(super) fn for_row(row_key: &[u8]) -> Self {
         // A key that is too short is reported when its row is read.
         let shard = row_key.first_chunk().map_or(0, |shard| u16::from_be_bytes(*shard));
         Self(shard - shard % BAND_SHARDS)
@@ -80,8 +80,8 @@ mod tests {
     #[test]
     fn records_of_neighbouring_shards_are_together() {
         let row_key = |shard: u16| [&shard.to_be_bytes()[..], b"cid.key"].concat();
-        let [last, first] = [127, 128].map(|shard| Band::of(&row_key(shard)));
-        assert_eq!(last, Band::of(&row_key(64)));
+        let [last, first] = [127, 128].map(|shard| Band::for_row(&row_key(shard)));
+        assert_eq!(last, Band::for_row(&row_key(64)));
         assert_eq!(last.key(3), *b"\0\x40\0\0\0\0\0\0\0\x03");
         assert_eq!(parse(&last.key(3)), Some((last, 3)));
         assert_eq!(parse(b"\0\x40\0"), None);

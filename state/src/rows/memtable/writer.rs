@@ -100,7 +100,7 @@ impl Writer {
 
     /// Whether the row may have been merged by a pass whose records are not deleted yet.
     fn was_merged(&self, row_key: &[u8]) -> bool {
-        let band = Band::of(row_key);
+        let band = Band::for_row(row_key);
         self.pass.as_ref().is_some_and(|pass| pass.band == band && *row_key <= *pass.behind)
             || self.merged.is_some_and(|(merged, _)| merged == band)
     }
@@ -243,10 +243,10 @@ impl Memtable {
         number: u64,
         (row_key, row): (&[u8], Option<Stored<'_>>),
     ) -> Result<(), Fault> {
-        let key = Band::of(row_key).key(number);
+        let key = Band::for_row(row_key).key(number);
         let value = seal::seal(&key, record::encode(row_key, row));
         self.writer.next = self.writer.next.max(number + 1);
-        self.writer.bands.insert(Band::of(row_key), number);
+        self.writer.bands.insert(Band::for_row(row_key), number);
         self.writer.recorded_bytes += value.len();
         tables.recent.put(txn, &key, &value).or_fault("write recent row", tables.path())
     }
@@ -333,7 +333,7 @@ impl Memtable {
             let left = (Bound::Excluded(&pass.behind[..]), Bound::Unbounded);
             let left = self.buffered.range(left);
             let slice: Vec<(RowKey, u64)> = left
-                .take_while(|(row_key, _)| Band::of(row_key) == pass.band)
+                .take_while(|(row_key, _)| Band::for_row(row_key) == pass.band)
                 // Later records outlive this pass, so their rows stay buffered.
                 .filter(|(_, number)| **number < pass.begun_at)
                 .take(SLICE_ROWS)

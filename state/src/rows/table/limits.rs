@@ -43,7 +43,7 @@ pub(crate) struct Limits {
 impl Limits {
     /// Divides `memory_bytes`. The remaining parts are for the two frozen copies of the
     /// memtable: a change of a row copies a node of the map, which is smaller than a quarter page.
-    pub(crate) fn of(memory_bytes: usize) -> Self {
+    pub(crate) fn for_memory(memory_bytes: usize) -> Self {
         let part = memory_bytes / 16;
         Self {
             dirty_bytes: DIRTY_BYTES_MAX.min(6 * part),
@@ -58,7 +58,7 @@ impl Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self::of(MEMORY_BYTES_DEFAULT)
+        Self::for_memory(MEMORY_BYTES_DEFAULT)
     }
 }
 

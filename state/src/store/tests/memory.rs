@@ -21,7 +21,7 @@ fn a_small_limit_splits_a_transaction_and_changes_nothing_else() {
     let memory_bytes = 128 << 10;
     let ((whole, expected), (split, found)) = (apply(1 << 30), apply(memory_bytes));
     assert_eq!(whole, 1);
-    assert!(split >= ENTRIES * 1_000 / Limits::of(memory_bytes).dirty_bytes, "{split}");
+    assert!(split >= ENTRIES * 1_000 / Limits::for_memory(memory_bytes).dirty_bytes, "{split}");
     assert_eq!(found, expected);
 
     // Every entry outgrows this limit, and ends in a direct transaction.
