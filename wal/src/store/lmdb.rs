@@ -128,7 +128,7 @@ impl LmdbStore {
                 read => break read?,
             }
         };
-        Ok(Self { writing: Mutex::new(None), recent: Arc::new(Recent::of(rest)), base })
+        Ok(Self { writing: Mutex::new(None), recent: Arc::new(Recent::new(rest)), base })
     }
 
     fn write(&self, open: &mut Writing, changes: &[Change]) -> Result<(), Fault> {

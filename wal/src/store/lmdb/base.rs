@@ -128,7 +128,7 @@ impl Base {
         let mut txn = environment.heed().write_txn().or_fault("begin log batch", &self.path)?;
         let put = |txn: &mut _, table: Table, key: &Key, record: &[u8]| {
             tables
-                .of(table)
+                .raw(table)
                 .put(txn, key.as_slice(), record)
                 .or_fault("write log record", &self.path)
         };
@@ -140,7 +140,7 @@ impl Base {
                 Change::Put { table, key, record } => put(&mut txn, *table, key, record)?,
                 Change::Delete { table, from, to } => {
                     let _deleted = tables
-                        .of(*table)
+                        .raw(*table)
                         .delete_range(&mut txn, &range(from, to))
                         .or_fault("delete log records", &self.path)?;
                 }
@@ -220,7 +220,7 @@ impl View {
     }
 
     pub(super) fn get(&self, table: Table, key: &Key) -> Result<Option<&[u8]>, Fault> {
-        let found = self.tables.of(table).get(&self.txn, key.as_slice());
+        let found = self.tables.raw(table).get(&self.txn, key.as_slice());
         found.or_fault("read log record", &self.path)
     }
 
@@ -232,7 +232,7 @@ impl View {
         rows: &Rows,
         visit: &mut Visit<'_>,
     ) -> Result<(), Fault> {
-        let records = self.tables.of(table).range(&self.txn, &range(from, to));
+        let records = self.tables.raw(table).range(&self.txn, &range(from, to));
         let records = records.or_fault("read log records", &self.path)?;
         let mut rows = rows.iter().map(|((_, key), record)| (key, record)).peekable();
         for found in records {
@@ -280,7 +280,7 @@ impl Tables {
         })
     }
 
-    fn of(&self, table: Table) -> RawTable {
+    fn raw(&self, table: Table) -> RawTable {
         match table {
             Table::System => self.system,
             Table::Groups => self.groups,

@@ -55,7 +55,7 @@ struct RecentState {
 }
 
 impl Recent {
-    pub(super) fn of(new: Generation) -> Self {
+    pub(super) fn new(new: Generation) -> Self {
         Self {
             state: Mutex::new(RecentState { new, ..RecentState::default() }),
             checkpointed: Condvar::new(),
