@@ -15,10 +15,10 @@
 //! * TTL-1: a row has an entry in the expiry index if and only if it has a TTL.
 //! * LEASE-1: a row that names a lease is listed under that lease, which exists.
 
+use api::RowKind;
 use api::encode::Encode;
 use api::row::{self, Attributes, LeaseId, Lineage};
 use api::watch::{Cause, EventKind};
-use api::{CollectionId, RowKind};
 use bytes::Bytes;
 use disk::Fault;
 
@@ -126,7 +126,8 @@ impl<'a, 't> Mutation<'a, 't> {
         key: &[u8],
         inspect: impl FnOnce(Option<&Row<'_>>) -> T,
     ) -> Result<(Slot, T), Fault> {
-        let row_key = key::row(self.partition.0, self.partition.1, key);
+        let (shard, collection) = self.partition;
+        let row_key = key::row(shard, collection, key);
         let (old, inspected) = self.rows.find(self.txn, &row_key, inspect)?;
         Ok((Slot { row_key, old }, inspected))
     }
@@ -153,7 +154,8 @@ impl<'a, 't> Mutation<'a, 't> {
         put: &Edit,
         operation: u16,
     ) -> Result<(), Fault> {
-        let row_key = key::row(self.partition.0, self.partition.1, key);
+        let (shard, collection) = self.partition;
+        let row_key = key::row(shard, collection, key);
         debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))));
         self.edit(&Slot { row_key, old: None }, put, operation).map(drop)
     }
@@ -184,6 +186,7 @@ impl<'a, 't> Mutation<'a, 't> {
     /// Changes a row, at most once per step. `operation` orders the changes within a transaction.
     /// Returns the version of the change.
     pub(super) fn edit(&mut self, slot: &Slot, edit: &Edit, operation: u16) -> Result<u64, Fault> {
+        let (_, collection) = self.partition;
         let version = self.version()?;
         let key = slot.key();
         let before = slot.attributes();
@@ -199,7 +202,7 @@ impl<'a, 't> Mutation<'a, 't> {
                     lease: *lease,
                 });
                 let attributes = Attributes { expiry_ms: *expiry_ms, lineage };
-                Some(Row::with(self.partition.1, key, version, attributes, value))
+                Some(Row::with(collection, key, version, attributes, value))
             }
             Edit::Delete(_) => None,
         };
@@ -237,9 +240,10 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Stores a row of a bulk load under a key that has none, with the row's own revisions.
     pub(super) fn insert(&mut self, row: &row::Row) -> Result<(), Fault> {
+        let (_, collection) = self.partition;
         let (slot, ()) = self.find(&row.key, |_| ())?;
         let attributes = Attributes { expiry_ms: None, lineage: row.lineage };
-        let new = Row::with(self.partition.1, &row.key, row.version, attributes, &row.value);
+        let new = Row::with(collection, &row.key, row.version, attributes, &row.value);
         self.sequence()?;
         self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), Some(new))?;
         self.rebind(&row.key, None, row.lease().map(|lease| (lease, new.counted_bytes(&row.key))))
@@ -252,9 +256,10 @@ impl<'a, 't> Mutation<'a, 't> {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), Fault> {
-        let id: CollectionId = self.partition.1.with_kind(kind);
+        let (shard, collection) = self.partition;
+        let id = collection.with_kind(kind);
         let version = self.sequence()?;
-        let row_key = key::row(self.partition.0, id, key);
+        let row_key = key::row(shard, id, key);
         let (old, ()) = self.rows.find(self.txn, &row_key, |_| ())?;
         let new = value.map(|value| Row::new(id, key, version, value));
         if old.is_none() && new.is_none() {
@@ -265,9 +270,10 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Writes a system row under a key that cannot have one yet, which saves the lookup.
     fn insert_system(&mut self, kind: RowKind, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let id: CollectionId = self.partition.1.with_kind(kind);
+        let (shard, collection) = self.partition;
+        let id = collection.with_kind(kind);
         let version = self.sequence()?;
-        let row_key = key::row(self.partition.0, id, key);
+        let row_key = key::row(shard, id, key);
         debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))), "{kind:?}");
         self.rows.set(self.txn, &row_key, None, Some(Row::new(id, key, version, value)))
     }
@@ -278,8 +284,9 @@ impl<'a, 't> Mutation<'a, 't> {
         if !matches!(edit, Edit::Delete(Cause::Ttl)) || self.rows.recorder.is_some() {
             return self.set_system(RowKind::Expiry, key, None);
         }
-        let id = self.partition.1.with_kind(RowKind::Expiry);
-        self.expired.push(key::row(self.partition.0, id, key)[..].into());
+        let (shard, collection) = self.partition;
+        let id = collection.with_kind(RowKind::Expiry);
+        self.expired.push(key::row(shard, id, key)[..].into());
         Ok(())
     }
 
@@ -317,7 +324,8 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Advances the shard's sequence by one, or to `at_least` if that is higher.
     pub(super) fn advance_sequence(&mut self, at_least: u64) -> Result<u64, Fault> {
-        let sequence = self.rows.advance_sequence(self.txn, self.partition.0, at_least)?;
+        let (shard, _) = self.partition;
+        let sequence = self.rows.advance_sequence(self.txn, shard, at_least)?;
         Ok(*self.sequence.insert(sequence))
     }
 
@@ -373,6 +381,7 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// The shard's sequence before this step.
     pub(super) fn last_sequence(&mut self) -> Result<u64, Fault> {
-        Ok(self.rows.shards.get(self.txn, self.partition.0)?.map_or(0, |shard| shard.sequence))
+        let (shard, _) = self.partition;
+        Ok(self.rows.shards.get(self.txn, shard)?.map_or(0, |record| record.sequence))
     }
 }

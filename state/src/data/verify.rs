@@ -302,11 +302,11 @@ fn close_partition(
     counted: Option<(Partition, Counts)>,
     report: &mut VerifyReport,
 ) -> Result<(), Fault> {
-    let Some((partition, counted)) = counted else { return Ok(()) };
+    let Some(((shard, collection), counted)) = counted else { return Ok(()) };
     report.total = report.total.plus(counted);
-    let stored = readable(view.shard_counts(partition.0, partition.1))?;
+    let stored = readable(view.shard_counts(shard, collection))?;
     if let Some(stored) = stored.filter(|stored| *stored != counted) {
-        let partition = format!("collection {} in shard {}", partition.1, partition.0);
+        let partition = format!("collection {collection} in shard {shard}");
         report.problem(|| format!("K3: {partition}: stored {stored:?}, actual {counted:?}"));
     }
     Ok(())

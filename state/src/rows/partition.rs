@@ -40,7 +40,8 @@ impl<'t> PartitionReader<'t> {
         if kind == RowKind::User && key.len() > KEY_BYTES_MAX {
             return Ok(None);
         }
-        self.rows.get(self.txn, &key::row(self.partition.0, self.id(kind), key))
+        let (shard, _) = self.partition;
+        self.rows.get(self.txn, &key::row(shard, self.id(kind), key))
     }
 
     /// The rows of this kind from `start` up to `end`, in order.
@@ -114,7 +115,8 @@ impl<'t> PartitionReader<'t> {
     }
 
     fn stored(self, kind: RowKind, start: &[u8], end: Option<&[u8]>) -> Result<Rows<'t>, Fault> {
-        let prefix = key::prefix(self.partition.0, self.id(kind));
+        let (shard, _) = self.partition;
+        let prefix = key::prefix(shard, self.id(kind));
         let first = [&prefix, start].concat();
         let past = match end {
             Some(end) => [&prefix, end.max(start)].concat(),
@@ -125,7 +127,8 @@ impl<'t> PartitionReader<'t> {
     }
 
     fn id(self, kind: RowKind) -> CollectionId {
-        self.partition.1.with_kind(kind)
+        let (_, collection) = self.partition;
+        collection.with_kind(kind)
     }
 }
 

@@ -108,9 +108,9 @@ impl Summary {
 
     /// The partitions that store changes, each with its oldest one.
     pub fn oldest_changes(&self) -> impl Iterator<Item = (Partition, OldestChange)> {
-        self.oldest.iter().map(|(partition, oldest)| {
-            let time_ms = self.time_offset(partition.0).to_group_time(oldest.time_ms);
-            (*partition, OldestChange { time_ms, ..*oldest })
+        self.oldest.iter().map(|(&(shard, collection), oldest)| {
+            let time_ms = self.time_offset(shard).to_group_time(oldest.time_ms);
+            ((shard, collection), OldestChange { time_ms, ..*oldest })
         })
     }
 

@@ -128,7 +128,8 @@ impl View {
         with_previous: bool,
     ) -> Result<Event, Fault> {
         let ChangeRecord { kind, copy, time_ms } = reader.decode(record)?;
-        let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(reader.partition.0));
+        let (shard, _) = reader.partition;
+        let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(shard));
         let row = match (kind, copy) {
             // The checksum of the change log row has covered the copy.
             (EventKind::Put, Some((attributes, value))) => {
@@ -144,7 +145,7 @@ impl View {
             }
         };
         let previous = if with_previous { reader.row_at(key, Some((version, 0)))? } else { None };
-        Ok(Event { shard: reader.partition.0, kind, row, previous: previous.map(owned), time_ms })
+        Ok(Event { shard, kind, row, previous: previous.map(owned), time_ms })
     }
 }
 

@@ -146,7 +146,8 @@ impl RowTable {
     }
 
     fn matches_counts(&self, txn: &RoTxn<'_>, partition: Partition) -> heed::Result<bool> {
-        let prefix = key::prefix(partition.0, partition.1);
+        let (shard, collection) = partition;
+        let prefix = key::prefix(shard, collection);
         let past = key::past_prefix(&prefix);
         let end = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
 
