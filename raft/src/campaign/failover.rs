@@ -42,7 +42,7 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
     loop {
         peer.hung_up().await;
         let view = cluster.view();
-        let Some((id, _)) = view.peers.iter().rfind(|(_, it)| it.name == peer.name) else {
+        let Some((id, _)) = view.peers.iter().rfind(|(_, other)| other.name == peer.name) else {
             continue;
         };
         let led = view.led_by(*id);
@@ -68,9 +68,8 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
         return;
     }
     let others = voters.into_iter().filter(|id| *id != gone);
-    let candidates = candidates(group.gid, others, |id| match id == cluster.me {
-        true => space.metrics().is_short(),
-        false => space.disks.is_short(id),
+    let candidates = candidates(group.gid, others, |id| {
+        if id == cluster.me { space.metrics().is_short() } else { space.disks.is_short(id) }
     });
     let moment = turn / CHANCES;
     let mut campaign_at = Instant::now() + turn * before(&candidates, cluster.me, None);

@@ -82,7 +82,8 @@ impl Campaign for CampaignService {
         let pre_vote = message.pre_vote;
         let request = message::read_vote_request(message, group.log.vote());
         let request = request.map_err(|bad| reject(&bad))?;
-        let (candidate, last) = (request.vote.leader_id.node_id, request.last_log_id);
+        let candidate = request.vote.leader_id.node_id;
+        let last = request.last_log_id;
         let response = group.handle.vote(request, pre_vote).await;
         let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
         if response.last_log_id > last {
@@ -96,7 +97,8 @@ impl Campaign for CampaignService {
         &self,
         request: Request<Streaming<peer::ConfirmRequest>>,
     ) -> Result<Response<Self::ConfirmStream>, Status> {
-        let (name, groups) = (peer_name(&request)?, Arc::clone(&self.0));
+        let name = peer_name(&request)?;
+        let groups = Arc::clone(&self.0);
         let responses = request.into_inner().and_then(move |check| {
             let group = groups.group_of(check.route.as_ref(), &name);
             async move {

@@ -165,7 +165,7 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
 /// Whether this node's disk is slow to flush entries that a group it leads has already committed.
 async fn lags(cluster: &Cluster) -> bool {
     let led = cluster.view().led_by(cluster.me).into_iter();
-    let mut led = Vec::from_iter(led.map(|it| (it.committed().map(|at| at.index), it)));
+    let mut led: Vec<_> = led.map(|group| (group.committed().map(|at| at.index), group)).collect();
     let lags = |(committed, group): &(_, Arc<Group>)| group.log.flushed_index() < *committed;
     led.retain(lags);
     if !led.is_empty() {

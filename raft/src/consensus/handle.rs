@@ -45,7 +45,8 @@ impl Handle {
         payload: Payload,
         commits: Arc<DurationHistogram>,
     ) -> Result<CommandResults, Unavailable> {
-        let (begun, (done, outcome)) = (Instant::now(), oneshot::channel());
+        let begun = Instant::now();
+        let (done, outcome) = oneshot::channel();
         let committed = move || commits.record(begun.elapsed());
         let callback = Callback::new(committed, move |result: ProposalResult| {
             let _gone = done.send(result);
@@ -95,7 +96,8 @@ impl Handle {
         me: NodeId,
     ) -> Option<(LeaderId, Arc<StoredMembership>)> {
         let query = self.0.with_raft_state(move |state| {
-            let (vote, memberships) = (state.vote_ref(), &state.membership_state);
+            let vote = state.vote_ref();
+            let memberships = &state.membership_state;
             let leads = vote.committed && vote.leader_id.node_id == me;
             let is_committed = memberships.committed().log_id() == memberships.effective().log_id();
             (leads && is_committed).then(|| (vote.leader_id, Arc::clone(memberships.effective())))

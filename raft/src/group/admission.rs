@@ -56,7 +56,7 @@ impl Shared {
             let decoded = decode(commands.iter().cloned());
             let key_costs =
                 decoded.iter().map(|(place, command)| (*place, cost::of_keys(&command.action)));
-            let mut key_bytes = BTreeMap::from_iter(key_costs);
+            let mut key_bytes: BTreeMap<_, _> = key_costs.collect();
 
             let estimates = self.estimate(decoded, budget.left_bytes()).await;
             for Estimate { place, delete, write } in estimates {

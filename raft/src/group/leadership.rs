@@ -50,7 +50,9 @@ pub(crate) fn watch_leadership(
                 (now, Arc::clone(&metrics.membership_config))
             };
             if cluster.view().memberships.get(&group) != Some(&membership) {
-                cluster.update(|view| drop(view.memberships.insert(group, membership)));
+                cluster.update(|view| {
+                    view.memberships.insert(group, membership);
+                });
             }
             let before = *sender.borrow();
             if now != before {

@@ -422,8 +422,9 @@ impl Shared {
         // Group time moves with shards to other groups, so a small group must not rely on its own
         // few clocks.
         let view = self.cluster.view();
-        let (own, meta) = (view.voters(self.gid), view.voters(GroupId::META));
-        let voters = std::cmp::max_by_key(meta, own, |voters| voters.first().map(|it| it.len()));
+        let own = view.voters(self.gid);
+        let meta = view.voters(GroupId::META);
+        let voters = std::cmp::max_by_key(meta, own, |voters| voters.first().map(|set| set.len()));
         self.clock.stamp_ms(self.cluster.me, voters)
     }
 }

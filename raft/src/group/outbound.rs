@@ -82,7 +82,8 @@ impl Outbound {
     /// rejection period is let through, so that a lone writer makes progress.
     fn rejected_now(&self) -> Option<ShardSet> {
         let mut rejected = self.rejected.lock();
-        let ((shards, until), now) = (rejected.as_mut()?, Instant::now());
+        let (shards, until) = rejected.as_mut()?;
+        let now = Instant::now();
         if now < *until {
             return Some(*shards);
         }

@@ -46,7 +46,8 @@ struct Window {
 impl Pacing {
     /// Counts an entry that `leader` proposes, and starts the next window if it is due.
     pub(crate) fn proposed(&self, commands: usize, leader: NodeId, voters: &Voters) {
-        let (mut window, now) = (self.0.lock(), Instant::now());
+        let mut window = self.0.lock();
+        let now = Instant::now();
         if window.end <= Some(now) {
             let number = (window.number + 1) % WINDOWS_PER_RACE;
             let paces = number > 0 && window.end.is_some_and(|end| now < end + PAUSE);
@@ -77,7 +78,7 @@ impl Window {
             return BTreeSet::new();
         }
         let in_time = |id: &NodeId| self.in_time.get(id).copied().unwrap_or(0);
-        let mut slowest_first = Vec::from_iter(majority::ids(voters));
+        let mut slowest_first: Vec<_> = majority::ids(voters).into_iter().collect();
         slowest_first.retain(|id| *id != leader);
         slowest_first.sort_by_key(in_time);
         while !majority::agrees(voters, |id| !slowest_first.contains(&id)) {

@@ -60,7 +60,8 @@ impl Pipeline {
         size: Size,
         distance: Duration,
     ) {
-        let (started, weight) = (Instant::now(), 1 + size.bytes / ROUND_BYTES);
+        let started = Instant::now();
+        let weight = 1 + size.bytes / ROUND_BYTES;
         let depth = Arc::clone(&self.depth);
         let has_room = depth.fetch_add(weight, Ordering::Relaxed) + weight < DEPTH_MAX;
         let mut running = Box::pin(async move {

@@ -80,9 +80,13 @@ struct ReadQueue {
 impl Reader {
     /// Creates a reader with an empty queue.
     pub fn new(group: GroupId, confirmer: Arc<dyn Confirm>) -> Arc<Self> {
-        let (queue, waits) = (Mutex::default(), DurationHistogram::default());
-        let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
-        Arc::new(Self { group, confirmer, queue, pipeline, waits })
+        Arc::new(Self {
+            group,
+            confirmer,
+            queue: Mutex::default(),
+            pipeline: Pipeline::new(GroupCommit::new(LINGER_FROM)),
+            waits: DurationHistogram::default(),
+        })
     }
 
     /// Returns a read index that covers every write acknowledged before this call.
@@ -91,7 +95,8 @@ impl Reader {
         for_peer: bool,
         timeout: Duration,
     ) -> Result<ReadIndex, Unavailable> {
-        let (since, (done, response)) = (Instant::now(), oneshot::channel());
+        let since = Instant::now();
+        let (done, response) = oneshot::channel();
         let start = {
             let mut queue = self.queue.lock();
             if queue.waiting.len() >= or_tiny(READERS_MAX, 6) {

@@ -68,7 +68,9 @@ pub fn check_route(
     if route.to != cluster.me.0 {
         return Err(format!("message is for node {}", route.to));
     }
-    let (view, gid, from) = (cluster.view(), GroupId(route.group), NodeId(route.from));
+    let view = cluster.view();
+    let gid = GroupId(route.group);
+    let from = NodeId(route.from);
     // openraft would grant its vote to a node that was removed.
     match view.nodes.get(&from) {
         None => Err(format!("message is from node {from}, which is not a member")),

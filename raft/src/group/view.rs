@@ -68,9 +68,14 @@ pub struct View {
 impl Cluster {
     /// Creates the cluster from the stored identity, with no group open.
     pub fn new(adopted: &Adopted, peers: Arc<Peers>) -> Self {
-        let (id, me) = (adopted.cluster_id, adopted.node_id);
-        let (lost_entries, view) = Default::default();
-        let cluster = Self { id, me, lost_entries, registry: None, peers, view };
+        let cluster = Self {
+            id: adopted.cluster_id,
+            me: adopted.node_id,
+            lost_entries: watch::Sender::default(),
+            registry: None,
+            peers,
+            view: watch::Sender::default(),
+        };
         cluster.update(|view| view.topology = Arc::new(adopted.topology()));
         cluster
     }
@@ -122,7 +127,8 @@ impl Cluster {
     /// Calls `start` once for each of the `initial` groups, and then once for each other group that
     /// appears in the topology. It runs as long as the cluster is open.
     pub async fn for_each_group(&self, initial: BTreeSet<GroupId>, start: impl Fn(GroupId)) {
-        let (mut started, mut views) = (initial, self.subscribe());
+        let mut started = initial;
+        let mut views = self.subscribe();
         started.iter().copied().for_each(&start);
         views.mark_changed();
         while views.changed().await.is_ok() {
@@ -164,7 +170,7 @@ impl Cluster {
         let to = |id| self.peer(id).map_or(Duration::ZERO, |peer| peer.contact.distance());
         let to_majority = |voters: &BTreeSet<NodeId>| {
             let reachable = voters.iter().copied().filter(|id| self.is_reachable(*id));
-            let mut distances = Vec::from_iter(reachable.map(to));
+            let mut distances: Vec<_> = reachable.map(to).collect();
             distances.sort_unstable();
             distances.get(majority::of(voters.len()) - 1).copied()
         };
@@ -179,7 +185,7 @@ impl Cluster {
         let view = self.view();
         let is_old = |peer: &&Arc<Peer>| {
             view.topology.cluster_version < version
-                && peer.contact.response().is_none_or(|it| it.level < version)
+                && peer.contact.response().is_none_or(|hello| hello.level < version)
         };
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
     }
@@ -192,7 +198,8 @@ impl Cluster {
 
     /// Whether there are other nodes, and this one's seeds name none of them.
     pub fn has_lone_seeds(&self) -> bool {
-        let (view, seeds) = (self.view(), self.peers.seeds());
+        let view = self.view();
+        let seeds = self.peers.seeds();
         !view.peers.is_empty() && !view.peers.values().any(|peer| seeds.contains_key(&peer.name))
     }
 
@@ -303,7 +310,7 @@ impl View {
     /// The nodes that have the group's data.
     pub fn holders(&self, group: GroupId) -> BTreeSet<NodeId> {
         let placement = self.topology.groups.get(&group).into_iter();
-        placement.flat_map(|it| it.nodes(|phase| phase == Phase::Ready)).collect()
+        placement.flat_map(|placement| placement.nodes(|phase| phase == Phase::Ready)).collect()
     }
 
     /// Returns the open groups that `leader` leads, as far as this node knows.
@@ -349,9 +356,14 @@ mod tests {
         let dialled = Arc::<Dialled>::default();
         let seeds = [("n2".to_owned(), "settings".to_owned())].into();
         let (id, peers) = (ClusterId([1; 16]), Arc::new(Peers::new(dialled.clone(), "n1", seeds)));
-        let (lost_entries, view) = Default::default();
-        let cluster =
-            Arc::new(Cluster { id, me: NodeId(1), lost_entries, registry: None, peers, view });
+        let cluster = Arc::new(Cluster {
+            id,
+            me: NodeId(1),
+            lost_entries: watch::Sender::default(),
+            registry: None,
+            peers,
+            view: watch::Sender::default(),
+        });
         let topology = Topology::default().bootstrapped(nodes(&[1, 2, 3], "meta"), 1);
         cluster.update(|view| view.topology = Arc::new(topology));
         let members = Membership::new(vec![[NodeId(3)].into()], nodes(&[3, 4], "membership"));

@@ -134,18 +134,15 @@ const GIVEN_UP: u8 = 2;
 impl Writer {
     /// Creates a writer with an empty queue.
     pub(crate) fn new(group: GroupId, proposer: Arc<dyn Propose>) -> Arc<Self> {
-        let failed = Counter::default();
-        let (waits, batches) = (DurationHistogram::default(), DurationHistogram::default());
-        let out_of_space_since = Mutex::default();
         Arc::new(Self {
             group,
             proposer,
             writes: Lane::new(),
             renewals: Lane::new(),
-            out_of_space_since,
-            failed,
-            waits,
-            batches,
+            out_of_space_since: Mutex::default(),
+            failed: Counter::default(),
+            waits: DurationHistogram::default(),
+            batches: DurationHistogram::default(),
         })
     }
 
@@ -322,7 +319,8 @@ impl WriteQueue {
     /// Takes the next batch, and drops the units whose callers have timed out.
     fn take(&mut self) -> Vec<Unit> {
         let mut batch: Vec<Unit> = Vec::new();
-        let (mut commands, mut bytes) = (0, 0);
+        let mut commands = 0;
+        let mut bytes = 0;
         while let Some(unit) = self.waiting.front() {
             commands += unit.commands.len();
             bytes += unit.bytes;

@@ -197,7 +197,7 @@ impl Disks {
 
         let of_sets = voters.iter().map(|set| {
             let counted = set.iter().filter(|id| !is_any_low || is_there(id));
-            let mut sizes = Vec::from_iter(counted.map(|id| bytes(disk(id))));
+            let mut sizes: Vec<_> = counted.map(|id| bytes(disk(id))).collect();
             sizes.sort_unstable_by(|one, other| other.cmp(one));
             sizes.get(majority::of(set.len()) - 1).copied().unwrap_or(0)
         });

@@ -94,10 +94,8 @@ impl SpaceBudget {
 
     /// Whether the delete fits. One that cannot be divided may exceed a step.
     pub(super) fn covers(self, cost: DeleteCost) -> bool {
-        let limit_bytes = match cost.is_divisible {
-            true => self.step_bytes,
-            false => self.step_bytes.max(self.whole_bytes),
-        };
+        let limit_bytes =
+            if cost.is_divisible { self.step_bytes } else { self.step_bytes.max(self.whole_bytes) };
         self.left_bytes() > 0 && self.pending_bytes + cost.bytes <= limit_bytes
     }
 }

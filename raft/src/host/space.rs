@@ -281,7 +281,7 @@ impl Space {
         let own = disk.space_for(group, 0);
         let space_of =
             |id: &NodeId| if *id == me { Some(own) } else { self.disks.space_for(*id, group) };
-        let mut disks = Vec::from_iter(voters.iter().filter_map(space_of).map(spare_bytes));
+        let mut disks: Vec<_> = voters.iter().filter_map(space_of).map(spare_bytes).collect();
         disks.sort_unstable();
 
         let on_majority = disks.iter().rev().take(voters.len() / 2 + 1).min();
@@ -410,7 +410,7 @@ impl Measured {
     }
 
     fn disk_history_limit(&self, histories: &Histories) -> Option<u64> {
-        let histories = Vec::from_iter(histories.values().flatten().copied());
+        let histories: Vec<_> = histories.values().flatten().copied().collect();
         let reusable_bytes = self.usage.states.values().map(|state| state.reusable_bytes()).sum();
         let spare_bytes = spare_bytes(self.disk.space).saturating_add_unsigned(reusable_bytes);
         let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);

@@ -167,8 +167,11 @@ impl Identity {
             return Err(Fault::corrupt("read identity", &path, what).into());
         }
         if identity.name != name {
-            let (found, configured) = (identity.name, name.to_owned());
-            return Err(IdentityError::OtherNode { path: data.to_owned(), found, configured });
+            return Err(IdentityError::OtherNode {
+                path: data.to_owned(),
+                found: identity.name,
+                configured: name.to_owned(),
+            });
         }
         Ok(Some(identity))
     }

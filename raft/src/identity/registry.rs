@@ -56,12 +56,11 @@ impl Registry {
         let on_fault = Box::new(on_fault);
         let generation = Mutex::new(generations.own(identity.incarnation));
         let met = Mutex::new(generations.met().to_vec());
-        let (identity, generations) = (Mutex::new(identity), Mutex::new(generations));
         Arc::new(Self {
             data,
             writing: Mutex::default(),
-            identity,
-            generations,
+            identity: Mutex::new(identity),
+            generations: Mutex::new(generations),
             generation,
             met,
             turn: Arc::new(Semaphore::new(1)),

@@ -107,7 +107,7 @@ pub fn decide(
     responses: &HelloResponses,
 ) -> Next {
     let members: Vec<_> =
-        responses.values().flatten().filter(|it| it.state() != State::Empty).collect();
+        responses.values().flatten().filter(|hello| hello.state() != State::Empty).collect();
     if !members.is_empty() {
         return choose_cluster(me, &members);
     }
@@ -138,7 +138,7 @@ pub fn decide(
         ));
     }
     if let Some((name, _)) =
-        responses.iter().find(|(_, it)| it.as_ref().is_none_or(|it| it.knows_member))
+        responses.iter().find(|(_, hello)| hello.as_ref().is_none_or(|hello| hello.knows_member))
     {
         return Next::Wait(format!(
             "{name} belongs to a cluster or knows of one, so no second one is bootstrapped; \
@@ -160,7 +160,7 @@ pub fn decide(
 /// Decides what a node does that has deleted its data to join `cluster` again (F7).
 fn decide_after_removal(cluster: ClusterId, responses: &HelloResponses) -> Next {
     let members = responses.values().flatten().filter(|hello| *hello.cluster == cluster.0);
-    let members = Vec::from_iter(members.cloned());
+    let members: Vec<_> = members.cloned().collect();
     if members.is_empty() {
         return Next::Wait(format!(
             "waiting for a member of cluster {cluster}, to join it again. If that cluster is \
@@ -174,9 +174,12 @@ fn decide_after_removal(cluster: ClusterId, responses: &HelloResponses) -> Next 
 /// one may run on a stray directory.
 fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
     for hello in members {
-        let is_me = |it: &peer::Member| it.name == me.name && *it.incarnation == me.incarnation.0;
+        let is_me = |member: &peer::Member| {
+            member.name == me.name && *member.incarnation == me.incarnation.0
+        };
         if hello.state() == State::Adopted && hello.members.iter().any(is_me) {
-            let (name, cluster) = (&hello.name, hex::encode(&hello.cluster));
+            let name = &hello.name;
+            let cluster = hex::encode(&hello.cluster);
             return Next::Wait(format!(
                 "waiting for {name} to invite this node into cluster {cluster}"
             ));
@@ -241,7 +244,7 @@ pub(crate) async fn search(node: &Node) {
                 if empty_since.is_some_and(|since| since.elapsed() >= delay) =>
             {
                 let mut ids =
-                    responses.values().flatten().map(|it| BackupId::try_from(&*it.restoring));
+                    responses.values().flatten().map(|hello| BackupId::try_from(&*hello.restoring));
                 create_cluster(node, members, node.options.restoring.or(ids.find_map(Result::ok)))
                     .await
             }
@@ -276,7 +279,8 @@ async fn create_cluster(
     members: Vec<(NodeId, Member)>,
     backup: Option<BackupId>,
 ) -> Result<(), String> {
-    let (cluster_id, groups) = (ClusterId(node.world.entropy.id()), node.options.groups);
+    let cluster_id = ClusterId(node.world.entropy.id());
+    let groups = node.options.groups;
     tracing::info!(%cluster_id, members = members.len(), groups, "bootstrapping a cluster");
     let me = members.iter().find(|(_, member)| member.name == node.options.name);
     let new = Adopted {

@@ -99,7 +99,9 @@ pub(crate) async fn run(
                     node.is_asking.store(false, Ordering::Relaxed);
                     continue;
                 }
-                None => drop(may_start.send_replace(true)),
+                None => {
+                    may_start.send_replace(true);
+                }
             }
         }
         let pause = if *may_start.borrow() { HELLO_INTERVAL } else { SEARCH_INTERVAL };
@@ -190,7 +192,8 @@ async fn handle_response(
     reachable: &mut BTreeSet<NodeId>,
 ) {
     let Some(peer) = cluster.peer(id) else { return };
-    let (name, hello) = (&peer.name, cluster.view().hello_response(id));
+    let name = &peer.name;
+    let hello = cluster.view().hello_response(id);
     let Some(hello) = hello else {
         if reachable.remove(&id) {
             tracing::info!(peer = name, "{name} cannot be reached");
@@ -226,8 +229,8 @@ pub(super) fn reason_to_wait(
     let confirmers = || responses.values().flatten().filter(|hello| hello.remembered);
     let knows = |id: NodeId| id == me || confirmers().any(|hello| hello.node == id.0);
     // A group that was given a smaller size must not count as a majority for the others.
-    let groups = topology.groups.values().filter(|it| it.size.is_none());
-    let mut voters = groups.flat_map(|it| [&it.voters, &it.settled_voters]);
+    let groups = topology.groups.values().filter(|group| group.size.is_none());
+    let mut voters = groups.flat_map(|group| [&group.voters, &group.settled_voters]);
     if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
         return Some("waiting for a majority of the voters to record this start".to_owned());
     }

@@ -58,7 +58,9 @@ impl Founding for MembershipService {
         &self,
         request: Request<peer::HelloRequest>,
     ) -> Result<Response<peer::HelloResponse>, Status> {
-        let (node, shown, caller) = (&self.router.node, peer_name(&request)?.0, request.get_ref());
+        let node = &self.router.node;
+        let shown = peer_name(&request)?.0;
+        let caller = request.get_ref();
         if caller.name != shown {
             if let Some(left_out) = self.log.pass(Instant::now()) {
                 let claimed = &caller.name;
@@ -70,8 +72,10 @@ impl Founding for MembershipService {
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
         node.space.report().add_to(&mut hello);
         hello.shrinking = *node.shrinking_until.lock() > Some(tokio::time::Instant::now());
-        let restoring =
-            node.member.get().map_or(node.options.restoring, |it| it.topology().restoring);
+        let restoring = node
+            .member
+            .get()
+            .map_or(node.options.restoring, |cluster| cluster.topology().restoring);
         hello.restoring = bootstrap::named(restoring);
         hello.slow_disk = node.avoids_leading();
         let round_trip = node.peers.round_trips().own;
@@ -118,7 +122,8 @@ impl Founding for MembershipService {
         &self,
         request: Request<peer::AdoptRequest>,
     ) -> Result<Response<peer::AdoptResponse>, Status> {
-        let (node, shown) = (&self.router.node, peer_name(&request)?.0);
+        let node = &self.router.node;
+        let shown = peer_name(&request)?.0;
         if !node.peers.seeds().contains_key(&shown) {
             return Err(Status::permission_denied(format!("{shown} is not in peer.seeds")));
         }
@@ -163,7 +168,8 @@ impl MembershipService {
         incarnation: Incarnation,
         hello: &mut peer::HelloResponse,
     ) -> Result<(), Status> {
-        let (node, view) = (&self.router.node, cluster.view());
+        let node = &self.router.node;
+        let view = cluster.view();
         if caller.level < view.topology.cluster_version {
             if let Some(left_out) = self.log.pass(Instant::now()) {
                 let peer = &caller.name;
@@ -245,7 +251,8 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
 impl Node {
     /// Sends a hello concurrently to the seeds, the members, and callers with a newer topology.
     pub async fn greet_all(&self) -> HelloResponses {
-        let (seeds, view) = (self.peers.seeds(), self.member.get().map(|it| it.view()));
+        let seeds = self.peers.seeds();
+        let view = self.member.get().map(|cluster| cluster.view());
         let version = view.as_ref().map(|view| view.topology.version);
         let mut peers = self.peers.all();
         peers.retain(|peer| {
@@ -267,7 +274,8 @@ impl Node {
         let is_asking = self.is_asking.load(Ordering::Relaxed);
         let Generation { incarnation, number, process } = self.registry.generation();
         let cluster = self.member.get();
-        let (sent, sent_ms) = (tokio::time::Instant::now(), self.wall_ms());
+        let sent = tokio::time::Instant::now();
+        let sent_ms = self.wall_ms();
         let request = peer::HelloRequest {
             name: self.options.name.clone(),
             address: self.peers.own_address(),
@@ -278,7 +286,9 @@ impl Node {
             running: self.running_processes(),
             progress: self.progress_report(peer),
             process,
-            cluster: cluster.map(|it| Bytes::copy_from_slice(&it.id.0)).unwrap_or_default(),
+            cluster: cluster
+                .map(|cluster| Bytes::copy_from_slice(&cluster.id.0))
+                .unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
             level: version::LATEST,
             claims_receiver: cluster.is_some_and(|cluster| claims(cluster, &peer.name)),

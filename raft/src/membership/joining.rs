@@ -117,7 +117,9 @@ pub(super) async fn admit(
 }
 
 async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result<(), String> {
-    let (node, topology, name) = (&router.node, cluster.topology(), &member.name);
+    let node = &router.node;
+    let topology = cluster.topology();
+    let name = &member.name;
     let mut nodes = cluster.outdated(api::version::NODE_CHANGES);
     nodes.retain(|other| other != name);
     if !nodes.is_empty() {
@@ -166,8 +168,11 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
             member.peer
         ));
     }
-    let (principal, address) = (format!("node:{name}"), member.peer.clone());
-    let actor = Actor { principal, address, node: node.options.name.clone() };
+    let actor = Actor {
+        principal: format!("node:{name}"),
+        address: member.peer.clone(),
+        node: node.options.name.clone(),
+    };
     let call = Call { actor: topology.auth_enabled.then(|| actor.into()), ..INTERNAL_CALL };
     if router.change_as(cluster, call, change).await.map_err(no_majority)? {
         tracing::info!(name, address = member.peer, "registered a node");

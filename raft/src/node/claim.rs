@@ -33,7 +33,7 @@ impl Claim {
         let identity = Identity::load_or_create(&options.data, &options.name, new_incarnation)?;
         let restoring = identity.adopted.as_ref().map(|adopted| adopted.topology().restoring);
         let is_occupied =
-            former_cluster.is_some() || restoring.is_some_and(|it| it != options.restoring);
+            former_cluster.is_some() || restoring.is_some_and(|backup| backup != options.restoring);
         if options.restoring.is_some() && is_occupied {
             return Err(StartError::Occupied(options.data));
         }

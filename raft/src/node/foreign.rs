@@ -42,7 +42,7 @@ impl ForeignNodes {
         let mut claimants = self.claimants.lock();
         claimants.insert(name, cluster);
         let same_cluster = claimants.iter().filter(|(_, other)| *other == cluster);
-        let names = Vec::from_iter(same_cluster.map(|(name, _)| name));
+        let names: Vec<_> = same_cluster.map(|(name, _)| name).collect();
         if names.len() > own_nodes {
             self.stray_reason.get_or_init(|| {
                 let reason = format!(

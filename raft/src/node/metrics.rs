@@ -54,6 +54,7 @@ fn of_raft(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
         };
         (cluster.name(*id), lag)
     });
+    let lags: BTreeMap<_, _> = lags.collect();
     RaftMetrics {
         has_leader: leader.is_some(),
         is_leader: leader == Some(cluster.me),
@@ -61,7 +62,7 @@ fn of_raft(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
         leader_changes: group.leader_changes.total(),
         committed,
         applied: group.applied_index(),
-        lags: BTreeMap::from_iter(lags).into_iter().collect(),
+        lags: lags.into_iter().collect(),
         pending: group.writer.pending(),
         failed: group.writer.failed.get(),
         forwarded: group.forwarded(),

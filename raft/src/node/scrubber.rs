@@ -36,7 +36,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Scrubs until damage is found. The log or the state reports the fault itself.
 pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
-        let (started, before) = (Instant::now(), node.scrubbed.lock().rows);
+        let started = Instant::now();
+        let before = node.scrubbed.lock().rows;
         let started_ms = node.wall_ms();
         let Some(()) = pass(&node, &cluster, &wal).await else { return };
 
@@ -85,7 +86,8 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
 /// Estimates the number of steps in a full pass.
 async fn steps(cluster: &Cluster, wal: &wal::Wal) -> Option<u64> {
     loop {
-        let (wal, view) = (wal.clone(), cluster.view());
+        let wal = wal.clone();
+        let view = cluster.view();
         let count = move || {
             let states = view.groups.values().map(|group| group.store.scrub_steps());
             states.sum::<Result<u64, _>>().map(|states| states + wal.scrub_steps())

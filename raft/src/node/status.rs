@@ -63,15 +63,16 @@ impl Node {
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
         for (id, member) in view.topology.members() {
-            if let Some(it) = cluster.latency(id) {
-                let latency = PeerLatency::new(it.round_trip, it.clock_offset_ms);
+            if let Some(measured) = cluster.latency(id) {
+                let latency = PeerLatency::new(measured.round_trip, measured.clock_offset_ms);
                 diagnostics.peers.insert(member.name.clone(), latency);
             }
             if view.topology.nodes.get(&id).is_some_and(|node| node.controller) {
                 diagnostics.controllers.insert(member.name.clone());
             }
         }
-        let elections = view.groups.values().map(|it| (it.gid.0, it.leader_changes.recent()));
+        let elections =
+            view.groups.values().map(|group| (group.gid.0, group.leader_changes.recent()));
         diagnostics.recent_elections = elections.collect();
         let ready = view.groups.values().filter(|group| group.has_caught_up());
         let voters = ready.map(|group| (group.gid.0, view.voters(group.gid).to_vec()));
@@ -111,7 +112,7 @@ impl Node {
         let Some(cluster) = self.member.get() else {
             let seed = |name: String| {
                 let reachable =
-                    self.peers.named(&name).is_none_or(|it| it.contact.response().is_some());
+                    self.peers.named(&name).is_none_or(|peer| peer.contact.response().is_some());
                 NodeStatus { name, node_id: 0, reachable }
             };
             return self.peers.seeds().into_keys().map(seed).collect();
@@ -147,7 +148,7 @@ fn of_group(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) -> Gro
                 ServerState::Leader if here && leader.is_none() => ReplicaState::Unknown,
                 state if here => state_of(state),
                 _ if leader == Some(*id) => ReplicaState::Leader,
-                _ if !metrics.membership_config.voter_ids().any(|it| it == *id) => {
+                _ if !metrics.membership_config.voter_ids().any(|voter| voter == *id) => {
                     ReplicaState::Learner
                 }
                 _ if leader.is_some() => ReplicaState::Follower,

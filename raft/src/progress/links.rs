@@ -66,7 +66,7 @@ impl Links {
     /// Returns for how long this node has lacked working links to a majority.
     pub(super) fn majority_blocked(&self, voters: &Voters) -> Duration {
         let of_set = |set: &BTreeSet<NodeId>| {
-            let mut times = Vec::from_iter(set.iter().map(|id| self.blocked(*id)));
+            let mut times: Vec<_> = set.iter().map(|id| self.blocked(*id)).collect();
             times.sort_unstable();
             times.get(majority::of(set.len()) - 1).copied()
         };

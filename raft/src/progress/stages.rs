@@ -94,10 +94,12 @@ impl Stages {
         let metrics = metrics.borrow_watched();
         self.leader_committed = metrics.cluster_committed.map_or(0, |entry| entry.index);
 
-        let since_contact = match leads {
-            true if majority::agrees(voters, |id| id == me) => Some(Duration::ZERO),
-            true => metrics.last_quorum_acked.map(|at| at.elapsed()),
-            false => group.last_contact.lock().map(|at| at.elapsed()),
+        let since_contact = if !leads {
+            group.last_contact.lock().map(|at| at.elapsed())
+        } else if majority::agrees(voters, |id| id == me) {
+            Some(Duration::ZERO)
+        } else {
+            metrics.last_quorum_acked.map(|at| at.elapsed())
         };
         self.contact = since_contact.unwrap_or(Duration::MAX).min(self.contact + TICK);
 

@@ -58,7 +58,8 @@ pub(crate) fn damage_of(node: &Node, error: &OpenError) -> Option<String> {
 pub(crate) async fn begin(node: &Node, gid: GroupId, damage: String) -> RepairError {
     let part = Part::State(gid);
     tracing::error!(damage, "{part} is damaged; repairing it");
-    let (faults, cause) = (Arc::clone(&node.faults), damage.clone());
+    let faults = Arc::clone(&node.faults);
+    let cause = damage.clone();
     if let Err(why) = blocking(move || faults.begin_repair(part, cause)).await {
         return RepairError::Impossible(why);
     }
@@ -155,7 +156,7 @@ impl<'a> StateRepair<'a> {
     /// Returns the other nodes that have the state, the leader first.
     fn sources(&self) -> Vec<NodeId> {
         let leader = self.cluster.leader(self.gid);
-        let mut sources = Vec::from_iter(self.cluster.view().holders(self.gid));
+        let mut sources: Vec<_> = self.cluster.view().holders(self.gid).into_iter().collect();
         sources.retain(|id| *id != self.cluster.me);
         sources.sort_by_key(|id| Some(*id) != leader);
         sources

@@ -88,13 +88,13 @@ where
     let requests = while_leading(finishing_reads(requests), link.still_leads());
     // The meta group's commit index is never held back, because clients of moving shards wait until
     // every node has it.
-    let (Network { commit_demand, pacing, cluster, log, .. }, to) = (&link.network, link.to);
-    let requests = match link.route().group == GroupId::META.0 {
-        true => requests.left_stream(),
-        false => {
-            let requests = holding_commits(requests, commit_demand.clone(), to);
-            paced(requests, Arc::clone(pacing), commit_demand.clone(), to).right_stream()
-        }
+    let Network { commit_demand, pacing, cluster, log, .. } = &link.network;
+    let to = link.to;
+    let requests = if link.route().group == GroupId::META.0 {
+        requests.left_stream()
+    } else {
+        let requests = holding_commits(requests, commit_demand.clone(), to);
+        paced(requests, Arc::clone(pacing), commit_demand.clone(), to).right_stream()
     };
     let peer = link.peer()?;
     hung_log_error(link).map_or(Ok(()), Err)?;
@@ -301,7 +301,9 @@ async fn open(
     let full = Arc::downgrade(&group);
     let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
     let results = group.handle.append(admitted(whole, admit));
-    let results = results.inspect(move |_| drop(permits.try_recv()));
+    let results = results.inspect(move |_| {
+        let _released = permits.try_recv();
+    });
     let results = results.map(move |result| match result {
         Ok(result)
             if kind == Kind::Heartbeats

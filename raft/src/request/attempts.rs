@@ -188,10 +188,12 @@ impl Attempts {
         let Some(age_ms) = self.age_ms(wall_ms) else { return Ok(()) };
         let millis = |limit: Duration| i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
         let taken = -millis(PROXY_CLOCK_LEAD_MAX)..=millis(PROXY_REQUEST_AGE_MAX);
-        match taken.contains(&age_ms) {
-            true => Ok(()),
-            false if self.ambiguous => Err(self.unknown(group)),
-            false => Err(RequestError::Untimely { age_ms }),
+        if taken.contains(&age_ms) {
+            Ok(())
+        } else if self.ambiguous {
+            Err(self.unknown(group))
+        } else {
+            Err(RequestError::Untimely { age_ms })
         }
     }
 

@@ -74,9 +74,10 @@ pub async fn send(
     let job = job_of(&query, gid, deadline, tenant);
     let is_short = is_short(&query);
     // A feed has only one read at a time, which mostly waits for the next entry.
-    let _admitted = match is_short || tenant == Tenant::Feed {
-        true => None,
-        false => Some(Box::pin(node.reads.admit(job)).await?),
+    let _admitted = if is_short || tenant == Tenant::Feed {
+        None
+    } else {
+        Some(Box::pin(node.reads.admit(job)).await?)
     };
     match cluster.access(gid)? {
         Access::Local(group) => serve(node, group, query, freshness, job).await,
@@ -174,7 +175,7 @@ fn is_short_txn(Txn { compare, then, otherwise }: &Txn) -> bool {
         TxnOp::Txn(_) => false,
     };
     compare.len() + then.len().max(otherwise.len()) <= SHORT_KEYS_MAX
-        && compare.iter().all(|it| it.range.as_key().is_some())
+        && compare.iter().all(|comparison| comparison.range.as_key().is_some())
         && then.iter().chain(otherwise).all(is_one_key)
 }
 
@@ -237,8 +238,8 @@ impl Lookup for LookupService {
         let limit = ReplyLimit::of(&request);
         let peer::LookupRequest { timeout_ms, query, stale, after_index, tenant, .. } =
             request.into_inner();
-        let query =
-            Query::from_bytes(query).map_err(|it| Status::invalid_argument(it.to_string()))?;
+        let query = Query::from_bytes(query)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let freshness = match (stale, after_index) {
             (false, _) => Freshness::Linearizable,
             (true, None) => Freshness::Stale,

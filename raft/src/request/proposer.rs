@@ -38,7 +38,8 @@ enum ProposalTarget {
 
 impl Proposer {
     pub(crate) fn new(group: Arc<Shared>) -> Self {
-        let (cluster, log) = (Arc::clone(&group.cluster), group.log.clone());
+        let cluster = Arc::clone(&group.cluster);
+        let log = group.log.clone();
         Self { confirmations: Arc::new(Confirmations::new(group.gid, cluster, log)), group }
     }
 
@@ -156,8 +157,8 @@ impl Confirm for Proposer {
         match self.target(may_forward) {
             Err(error) => Box::pin(async { Err(error) }),
             Ok(ProposalTarget::Here) => {
-                let (handle, confirmations) =
-                    (self.group.handle.clone(), Arc::clone(&self.confirmations));
+                let handle = self.group.handle.clone();
+                let confirmations = Arc::clone(&self.confirmations);
                 let limit = CONFIRMED_MAX + self.round_trip();
                 Box::pin(async move {
                     let no_leader = || Unavailable::NoLeader { group };

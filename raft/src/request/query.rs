@@ -68,18 +68,15 @@ impl Query {
         Ok(Some(match &self.rows {
             Rows::One { shard, key } => state
                 .get(*shard, collection, key)?
-                .map(|row| ScanPart { rows: Vec::from_iter(row), ..ScanPart::default() }),
-            Rows::Page { range, projection, after, limit, shards } => {
-                let (after, limit) = (after.as_ref(), *limit);
-                state.scan(&ScanRequest {
-                    collection,
-                    range,
-                    projection,
-                    after,
-                    limit,
-                    shards: Some(shards),
-                })?
-            }
+                .map(|row| ScanPart { rows: row.into_iter().collect(), ..ScanPart::default() }),
+            Rows::Page { range, projection, after, limit, shards } => state.scan(&ScanRequest {
+                collection,
+                range,
+                projection,
+                after: after.as_ref(),
+                limit: *limit,
+                shards: Some(shards),
+            })?,
         }))
     }
 
@@ -95,7 +92,8 @@ impl Query {
         group: Arc<Group>,
         timeout: Duration,
     ) -> Result<Reply, Unavailable> {
-        let (deadline, gid) = (Instant::now() + timeout, group.gid);
+        let deadline = Instant::now() + timeout;
+        let gid = group.gid;
         if self.stale {
             group.fresh().await;
         } else {
@@ -117,8 +115,11 @@ impl Query {
                 read_request::Rows::One(read_request::Get { shard: shard.0.into(), key })
             }
             Rows::Page { range, projection, after, limit, shards } => {
-                let (delimiter, delimiter_offset) =
-                    projection.delimiter.map(|it| (it.text, it.offset)).unwrap_or_default();
+                let (delimiter, delimiter_offset) = projection
+                    .delimiter
+                    .map(|delimiter| (delimiter.text, delimiter.offset))
+                    .unwrap_or_default();
+                let shards: ShardSet = shards.into_iter().collect();
                 read_request::Rows::Page(read_request::Scan {
                     range: Some(match range {
                         Range::Values(values) => scan::Range::Values(bounds(values)),
@@ -131,19 +132,18 @@ impl Query {
                         ..peer::Row::default()
                     }),
                     limit: limit as u64,
-                    shards: Some(ShardSet::from_iter(shards).to_string()),
+                    shards: Some(shards.to_string()),
                     keys_only: projection.keys_only,
                     delimiter,
                     delimiter_offset,
                 })
             }
         };
-        let (collection, stale) = (self.collection.0, self.stale);
         peer::ReadRequest {
             route: Some(route),
             timeout_ms,
-            collection,
-            stale,
+            collection: self.collection.0,
+            stale: self.stale,
             rows: Some(rows),
             tenant: self.tenant.into(),
         }
@@ -162,10 +162,14 @@ impl Query {
                     scan::Range::Value(value) => Range::Value(value),
                 },
                 after: page.after.map(|row| Position { value: row.value, key: row.key }),
-                limit: page.limit.try_into().ok().filter(|it| (1..=RANGE_ROWS_MAX).contains(it))?,
+                limit: page
+                    .limit
+                    .try_into()
+                    .ok()
+                    .filter(|limit| (1..=RANGE_ROWS_MAX).contains(limit))?,
                 shards: page
                     .shards
-                    .map_or(Ok(ShardSet::ALL), |it| it.parse())
+                    .map_or(Ok(ShardSet::ALL), |text| text.parse())
                     .ok()?
                     .iter()
                     .collect(),
@@ -183,7 +187,7 @@ impl Query {
 /// Returns `None` if a scan by value has a projection.
 fn projection(page: &read_request::Scan) -> Option<Projection> {
     let delimiter = Delimiter { text: page.delimiter.clone(), offset: page.delimiter_offset };
-    let delimiter = Some(delimiter).filter(|it| !it.text.is_empty());
+    let delimiter = Some(delimiter).filter(|delimiter| !delimiter.text.is_empty());
     let projection = Projection { keys_only: page.keys_only, delimiter };
     let is_by_key = matches!(page.range, Some(scan::Range::Keys(_)));
     (is_by_key || projection == Projection::default()).then_some(projection)
@@ -231,7 +235,7 @@ pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, 
         });
         Row { key, value, version, ttl_ms, lineage }
     };
-    let served = |it: read_response::Served| Some((shard(it.shard)?, Epoch(it.epoch)));
+    let served = |served: read_response::Served| Some((shard(served.shard)?, Epoch(served.epoch)));
     Some(match message.result? {
         Outcome::Found(part) => Ok(Ok(ScanPart {
             rows: part.rows.into_iter().map(row).collect(),

@@ -93,7 +93,8 @@ impl Followers {
         self.quickest_first.retain(|id| followers.remove(id));
         self.quickest_first.extend(followers);
         let ranked = self.ranked_at.is_some_and(|at| at.elapsed() < RANKED_FOR);
-        let (mut first, mut others) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut others = Vec::new();
         for id in &self.quickest_first {
             if ranked && enough(&first) { others.push(*id) } else { first.push(*id) }
         }

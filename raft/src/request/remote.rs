@@ -45,16 +45,17 @@ const STALE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     let (leaders, leadership) = watch::channel(Leadership::default());
     let path = Path { gid, cluster: Arc::clone(&cluster), leadership: leadership.clone() };
-    let (writer, time) = (Writer::new(gid, Arc::new(path)), GroupTime::default());
     let remote = Arc::new(Remote {
         gid,
         leadership,
-        writer,
-        time,
+        writer: Writer::new(gid, Arc::new(path)),
+        time: GroupTime::default(),
         state_bytes: 0.into(),
         ended: false.into(),
     });
-    cluster.update(|view| drop(view.remotes.insert(gid, Arc::clone(&remote))));
+    cluster.update(|view| {
+        view.remotes.insert(gid, Arc::clone(&remote));
+    });
     let sources = |view: &View| match view.serving(gid) {
         Some(_) => BTreeSet::new(),
         None => view.holders(gid),
@@ -72,7 +73,9 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
             () = listen => {}
         }
     }
-    cluster.update(|view| drop(view.remotes.remove(&gid)));
+    cluster.update(|view| {
+        view.remotes.remove(&gid);
+    });
     remote.ended.store(true, Ordering::SeqCst);
 }
 
@@ -81,7 +84,8 @@ pub(super) fn updates(
     node: Arc<Node>,
     group: &Group,
 ) -> impl Stream<Item = peer::GroupNews> + use<> {
-    let (gid, mut leadership) = (group.gid, group.leadership.clone());
+    let gid = group.gid;
+    let mut leadership = group.leadership.clone();
     leadership.mark_changed();
     stream::unfold((node, leadership), move |(node, mut leadership)| async move {
         timeout(UPDATE_INTERVAL, leadership.changed()).await.unwrap_or(Ok(())).ok()?;
@@ -144,11 +148,12 @@ impl Remote {
         deadline: Instant,
         send: impl Fn(NodeId, Duration) -> F,
     ) -> Result<T, Unavailable> {
-        let (group, leader) = (self.gid, self.leadership.borrow().leader);
+        let group = self.gid;
+        let leader = self.leadership.borrow().leader;
         let left = || deadline.saturating_duration_since(Instant::now());
         let no_leader = Unavailable::NoLeader { group };
         if stale {
-            let mut voters = Vec::from_iter(cluster.view().holders(group));
+            let mut voters: Vec<_> = cluster.view().holders(group).into_iter().collect();
             voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
             let limit = STALE_READ_TIMEOUT + 3 * cluster.round_trip();
             for voter in voters {
@@ -200,7 +205,8 @@ impl Propose for Path {
         _may_forward: bool,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>> {
-        let (cluster, group) = (Arc::clone(&self.cluster), self.gid);
+        let cluster = Arc::clone(&self.cluster);
+        let group = self.gid;
         let leadership = self.leadership.clone();
         Box::pin(async move {
             cluster.view().standing.check_remote(group)?;

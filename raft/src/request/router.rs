@@ -261,7 +261,9 @@ impl Router {
             };
             match reply {
                 // Only the log deletes a row, and the leader's time decides whether it is due.
-                Some(Ok(part)) if may_expire && part.rows.iter().any(|it| it.ttl_ms == Some(0)) => {
+                Some(Ok(part))
+                    if may_expire && part.rows.iter().any(|row| row.ttl_ms == Some(0)) =>
+                {
                     let expire = Maintenance::ExpireKey(get.key.clone());
                     Box::pin(self.maintain(cluster, target, expire, attempts)).await?;
                     may_expire = false;

@@ -57,7 +57,8 @@ impl Router {
             };
             Query { collection, stale, rows, tenant }
         };
-        let (mut parts, mut missing) = (Vec::new(), ShardSet::ALL);
+        let mut parts = Vec::new();
+        let mut missing = ShardSet::ALL;
         loop {
             let mut map = cluster.meta()?;
             if !stale && missing.iter().any(|shard| map.owner(shard).is_none()) {
@@ -66,13 +67,16 @@ impl Router {
             // A shard without a group has no rows.
             missing = missing.iter().filter(|shard| map.owner(*shard).is_some()).collect();
             let owners = map.owners().into_iter().filter(|(_, owned)| owned.overlaps(missing));
-            let queries = Vec::from_iter(owners.map(|(gid, owned)| (gid, query(owned & missing))));
+            let queries: Vec<_> =
+                owners.map(|(gid, owned)| (gid, query(owned & missing))).collect();
             let Some(read) =
                 self.parts(cluster, &queries, scan.range.is_by_value(), attempts).await?
             else {
                 return Ok(None);
             };
-            missing = missing - read.iter().flat_map(|it| &it.served).map(|it| it.0).collect();
+            let served: ShardSet =
+                read.iter().flat_map(|part| &part.served).map(|(shard, _)| *shard).collect();
+            missing = missing - served;
             parts.extend(read);
             let Some(shard) = missing.iter().next() else { break };
             let owner = map.owner(shard).unwrap_or_default();
@@ -89,11 +93,14 @@ impl Router {
         cluster: &Cluster,
         read: impl FnOnce(&state::View) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Unavailable> {
-        let (group, permit) =
-            (GroupId::META, Arc::clone(&self.node.admin_scans).try_acquire_owned());
-        let (permit, meta) =
-            (permit.map_err(|_| Unavailable::Busy { group })?, cluster.group(group)?);
-        let read = disk::blocking::run(move || (read(&meta.store.view()?), permit).0);
+        let group = GroupId::META;
+        let permit = Arc::clone(&self.node.admin_scans).try_acquire_owned();
+        let permit = permit.map_err(|_| Unavailable::Busy { group })?;
+        let meta = cluster.group(group)?;
+        let read = disk::blocking::run(move || {
+            let _permit = permit;
+            read(&meta.store.view()?)
+        });
         read.await.map_err(|_| Unavailable::Stopping)?.map_err(|fault| self.node.fault(&fault))
     }
 
@@ -108,8 +115,12 @@ impl Router {
         let place = cursor::read(text, collection, &scan.range).ok_or(RequestError::BadCursor)?;
         let mut now = None;
         if place.version.is_some() {
-            let (collection, key) = (scan.collection.clone(), place.position.key.clone());
-            let get = Get { collection, key, revision: None, consistency: scan.consistency };
+            let get = Get {
+                collection: scan.collection.clone(),
+                key: place.position.key.clone(),
+                revision: None,
+                consistency: scan.consistency,
+            };
             now = self.read_row(cluster, &get, attempts).await?.row;
         }
         Ok(Begin::behind(place, now))
@@ -125,16 +136,19 @@ impl Router {
     ) -> Result<Option<Vec<ScanPart>>, RequestError> {
         let mut saw_unindexed = false;
         loop {
-            let groups =
-                queries.iter().map(|(gid, it)| Ok((cluster.access(*gid)?, it.clone()))).collect();
+            let groups = queries
+                .iter()
+                .map(|(gid, query)| Ok((cluster.access(*gid)?, query.clone())))
+                .collect();
             let Ok::<Vec<_>, Unavailable>(groups) = groups else { return Ok(None) };
-            let is_indexed = || is_indexed(&groups).map_err(|it| self.node.fault(&it));
+            let is_indexed = || is_indexed(&groups).map_err(|fault| self.node.fault(&fault));
             // Avoid read rounds until the local index is complete, because indexing yields to them.
-            let read = match saw_unindexed && !is_indexed()? {
-                true => Ok(vec![Err(ReadError::Unindexed)]),
-                false => self.read_all(cluster, &groups, attempts).await,
+            let read = if saw_unindexed && !is_indexed()? {
+                Ok(vec![Err(ReadError::Unindexed)])
+            } else {
+                self.read_all(cluster, &groups, attempts).await
             };
-            match read.map(Result::from_iter) {
+            match read.map(|replies| replies.into_iter().collect::<Result<Vec<_>, _>>()) {
                 Ok(Ok(parts)) => return Ok(Some(parts)),
                 Ok(Err(ReadError::Unindexed)) => saw_unindexed = true,
                 Ok(Err(ReadError::Loading)) => return Err(RequestError::Loading),
@@ -164,9 +178,11 @@ impl Router {
         groups: &[(Access, Query)],
         attempts: &Attempts,
     ) -> Result<Vec<Reply>, RequestError> {
-        let preparing = groups.iter().map(|it| self.prepare(&it.0, it.1.stale, attempts.clone()));
+        let preparing =
+            groups.iter().map(|(group, query)| self.prepare(group, query.stale, attempts.clone()));
         let prepared = try_join_all(preparing).await?;
-        let (mut here, mut there) = (Vec::new(), Vec::new());
+        let mut here = Vec::new();
+        let mut there = Vec::new();
         for ((group, query), is_prepared) in groups.iter().zip(prepared) {
             match group {
                 _ if !is_prepared => {}

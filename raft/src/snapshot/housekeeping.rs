@@ -143,8 +143,10 @@ impl Housekeeper {
             }
 
             // Measuring touches the disk, which may stall.
-            let (measured, free_bytes) = (Arc::clone(group), self.space.metrics().free_bytes);
-            let (trigger, turn) = (self.share(), Turn::of(&self.cluster, gid));
+            let measured = Arc::clone(group);
+            let free_bytes = self.space.metrics().free_bytes;
+            let trigger = self.share();
+            let turn = Turn::of(&self.cluster, gid);
             let check = move || is_due(Sizes::of(&measured, free_bytes), trigger, turn);
             let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;
             let is_due = may_be_due && disk::blocking::run(check).await.unwrap_or(false);
@@ -192,9 +194,10 @@ impl Housekeeper {
         let is_short = self.space.metrics().is_short();
         let needs_space = is_short || (self.space.log_is_long() && self.has_copies());
         let takes_snapshots = self.takes_snapshots(group);
-        let passes_snapshot = match takes_snapshots {
-            true => needs_space && self.backs_off(group.gid),
-            false => needs_space || group.log_bytes_behind_snapshot() >= self.share().log_bytes,
+        let passes_snapshot = if takes_snapshots {
+            needs_space && self.backs_off(group.gid)
+        } else {
+            needs_space || group.log_bytes_behind_snapshot() >= self.share().log_bytes
         };
 
         // A follower that needs the whole state costs far more space than the entries it lacks.

@@ -255,7 +255,8 @@ pub async fn receive(
         let end = end.ok_or_else(misplaced)?;
         // A retry may overlap the bytes that are already here. They should be identical, and the
         // hash check fails if they are not.
-        let (is_piece, path) = (pieces.add(chunk.data.len()), path.to_owned());
+        let is_piece = pieces.add(chunk.data.len());
+        let path = path.to_owned();
         on_disk(&file, move |mut file| {
             file.seek(SeekFrom::Start(chunk.offset))?;
             file.write_all(&chunk.data)?;

@@ -79,11 +79,12 @@ pub async fn rebuild(
     let _lock = DirectoryLock::take(&options.data).map_err(StartError::from)?;
     let identity = Identity::load(&options.data, &options.name).map_err(StartError::from)?;
     let adopted = identity.and_then(|identity| identity.adopted).ok_or(RebuildError::NoCluster)?;
-    let last = adopted.topology().last_group().0;
+    let topology = adopted.topology();
+    let last = topology.last_group().0;
     if group.0 > last {
         return Err(RebuildError::NoGroup { group, last });
     }
-    if !adopted.topology().replica(group, adopted.node_id).is_some_and(|it| it.phase.is_member()) {
+    if !topology.replica(group, adopted.node_id).is_some_and(|replica| replica.phase.is_member()) {
         return Err(RebuildError::NoReplica { group });
     }
     let at_least = if adopted.has_log() { purged(&options.data, group)? } else { 0 };

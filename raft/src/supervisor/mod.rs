@@ -46,7 +46,8 @@ impl Node {
     /// Peers can call `services` in addition to those of this crate. `on_open` is called once the
     /// node has a cluster and has opened its groups.
     pub fn start(self: &Arc<Self>, router: Arc<Router>, services: Routes, on_open: OnOpen) {
-        let (transport, peers) = (Arc::clone(&self.world.transport), Arc::clone(&self.peers));
+        let transport = Arc::clone(&self.world.transport);
+        let peers = Arc::clone(&self.peers);
         let services = services::add_to(services, router);
         self.tasks.spawn(listener::serve(transport, peers, services, self.stop.clone()));
         self.spawn(floor::watch(Arc::clone(self)));
@@ -98,8 +99,9 @@ impl Node {
         items: fn(&View) -> Vec<Arc<T>>,
         task: impl Fn(Arc<Self>, Arc<Cluster>, Arc<T>) -> F + Send + 'static,
     ) {
-        let (node, cluster, mut views) =
-            (Arc::clone(self), Arc::clone(cluster), cluster.subscribe());
+        let node = Arc::clone(self);
+        let cluster = Arc::clone(cluster);
+        let mut views = cluster.subscribe();
         views.mark_changed();
         self.spawn(async move {
             let mut running = Vec::new();
@@ -180,7 +182,8 @@ impl Node {
                 failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat);
             tokio::join!(biased; failover, probes::run(&cluster, &peer));
         });
-        let (node, cluster) = (|| Arc::clone(self), || Arc::clone(cluster));
+        let node = || Arc::clone(self);
+        let cluster = || Arc::clone(cluster);
         self.spawn(node().follow(cluster(), meta.clone()));
         self.spawn(node().record_bootstrapped(meta));
         self.spawn(transfer::watch_disk(node(), cluster()));
@@ -192,7 +195,8 @@ impl Node {
             self.spawn(node().close_overgrown(cluster()));
         }
         self.spawn(shrinker::run(node(), cluster(), opened.wal.clone()));
-        let (space, requests) = (Arc::clone(&self.space), Arc::clone(&self.snapshot_requests));
+        let space = Arc::clone(&self.space);
+        let requests = Arc::clone(&self.snapshot_requests);
         self.spawn(Housekeeper::new(cluster(), space, self.options.storage, requests).run());
     }
 

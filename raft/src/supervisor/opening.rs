@@ -105,7 +105,8 @@ impl Node {
         adopted: &Adopted,
     ) -> Result<(), OpenError> {
         // There is one environment for each data group, the meta group and the log.
-        let (bound, addresses) = (self.options.storage.map_bytes, disk::machine::addresses());
+        let bound = self.options.storage.map_bytes;
+        let addresses = disk::machine::addresses();
         let topology = cluster.topology();
         let environments = u32::try_from(topology.groups.len() + 1).unwrap_or(u32::MAX);
         let map_bytes = maps::opened_bytes(bound, environments, addresses);
@@ -132,7 +133,8 @@ impl Node {
             self.join_waits_for("waiting for the meta group to assign its replicas".to_owned());
         }
         // The replica reconciler opens new and damaged replicas. A joining node waits for new ones.
-        for (gid, _) in topology.replicas_of(cluster.me).filter(|(_, it)| it.phase == Phase::Ready)
+        for (gid, _) in
+            topology.replicas_of(cluster.me).filter(|(_, replica)| replica.phase == Phase::Ready)
         {
             match open(gid).await {
                 Err(error) if error.is_repairing() => continue,
@@ -149,12 +151,14 @@ impl Node {
     async fn open_log(&self, adopted: &Adopted, map_bytes: usize) -> Result<wal::Wal, OpenError> {
         let incarnation = self.registry.identity().incarnation;
         let identity = wal::Identity { cluster: adopted.cluster_id, incarnation };
-        let (data, must_exist) = (&self.options.data, adopted.has_log());
+        let data = &self.options.data;
+        let must_exist = adopted.has_log();
         let queue_bytes = self.options.memory.log_queue_bytes;
         let options =
             wal::Options { map_bytes, queue_bytes, must_exist, ..wal::Options::default() };
         let replication = data.join(LOG_FOLDER);
-        let (disk, on_fault) = (Arc::clone(&self.world.disk), self.faults.reporter());
+        let disk = Arc::clone(&self.world.disk);
+        let on_fault = self.faults.reporter();
         let wal = blocking(move || {
             if !must_exist {
                 wal::LmdbStore::forget_torn(&replication)?;
@@ -175,7 +179,8 @@ impl Node {
     /// Reads the log of every group before any of them votes, because damage was reported in one.
     async fn verify_logs(&self, wal: &wal::Wal) -> Result<(), Fault> {
         let groups = self.stored_groups().await;
-        let (wal, faults) = (wal.clone(), Arc::clone(&self.faults));
+        let wal = wal.clone();
+        let faults = Arc::clone(&self.faults);
         blocking(move || {
             groups.into_iter().try_for_each(|gid| wal.group::<Types, _>(gid, Codec).map(drop))?;
             faults.repairs.finish(Part::Log)
@@ -199,7 +204,9 @@ impl Node {
             return Ok(group);
         }
         self.released(wal, gid).await;
-        let (disk, flushed, wal) = (&self.world.disk, wal.flushed(gid), wal.clone());
+        let disk = &self.world.disk;
+        let flushed = wal.flushed(gid);
+        let wal = wal.clone();
         let mut log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
         let watermark = Arc::new(Watermark { flushed, log: log.reader() });
         let incarnation = self.registry.identity().incarnation;
@@ -223,14 +230,12 @@ impl Node {
         store.limit_memory(self.memory_share(cluster, gid).state_bytes);
         store.limit_checkpoints(self.space.checkpoint_bytes_max(cluster.topology().groups.len()));
         let config = Arc::new(config(&self.options, cluster.id, gid));
-        let space = Arc::clone(&self.space);
-        let (log_reader, timers) = (log.reader(), self.options.timers);
         let network = Network {
             group: gid,
             cluster: Arc::clone(cluster),
-            log: log_reader,
-            space,
-            timers,
+            log: log.reader(),
+            space: Arc::clone(&self.space),
+            timers: self.options.timers,
             commit_demand: CommitDemand::default(),
             pacing: Arc::default(),
         };
@@ -240,7 +245,9 @@ impl Node {
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
         let group =
             Group::new(network, Handle(raft), store, Arc::clone(&self.clock), Proposer::new);
-        cluster.update(|view| drop(view.groups.insert(gid, Arc::clone(&group))));
+        cluster.update(|view| {
+            view.groups.insert(gid, Arc::clone(&group));
+        });
         self.divide_memory(cluster);
         Ok(group)
     }
@@ -286,7 +293,8 @@ impl Node {
     /// Returns a group's share of the memory budget. Replicas that are not open yet count too.
     fn memory_share(&self, cluster: &Cluster, gid: GroupId) -> MemoryShare {
         let is_data = |gid: &GroupId| *gid != GroupId::META;
-        let placed = cluster.topology().replicas_of(cluster.me).filter(|it| is_data(&it.0)).count();
+        let placed =
+            cluster.topology().replicas_of(cluster.me).filter(|(gid, _)| is_data(gid)).count();
         let open = cluster.view().groups.keys().copied().filter(is_data).count();
         MemoryShare::of(self.options.memory.storage_bytes, gid, placed.max(open))
     }
@@ -353,12 +361,16 @@ impl Node {
         assert_ne!(gid, GroupId::META, "the view needs the meta group");
         let Some(cluster) = self.groups.cluster() else { return };
         let Ok(group) = cluster.group(gid) else { return };
-        cluster.update(|view| drop(view.groups.remove(&gid)));
+        cluster.update(|view| {
+            view.groups.remove(&gid);
+        });
         group.closed.store(true, Ordering::SeqCst);
         self.behind.lock().remove(&gid);
         close(&group).await;
         group.stopped().await;
-        cluster.update(|view| drop(view.memberships.remove(&gid)));
+        cluster.update(|view| {
+            view.memberships.remove(&gid);
+        });
         self.divide_memory(&cluster);
     }
 }

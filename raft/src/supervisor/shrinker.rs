@@ -100,7 +100,7 @@ impl Shrinker {
         let limits = self.node.options.storage.disk_limits();
         let spare_bytes = limits.spare_bytes_for_shrink(disk.free_bytes);
         let now = Instant::now();
-        let mut files = Vec::from_iter(usage.log.map(|log| (DataFile::Log, log)));
+        let mut files: Vec<_> = usage.log.into_iter().map(|log| (DataFile::Log, log)).collect();
         files.extend(usage.states.into_iter().map(|(gid, state)| (DataFile::State(gid), state)));
         files.retain(|(file, usage)| {
             let not_before = self.not_before.entry(*file).or_insert(now + DUE_FOR);

@@ -54,7 +54,7 @@ impl Contact {
         history.last_response = history.response.clone();
         history.etcd_stores.clone_from(&hello.etcd_stores);
         let incarnation = Incarnation::try_from(&*hello.incarnation);
-        history.responded.extend(incarnation.map(|it| (it, Instant::now())));
+        history.responded.extend(incarnation.map(|incarnation| (incarnation, Instant::now())));
         if hello.state() == State::Empty {
             history.version = None;
         }

@@ -73,7 +73,7 @@ impl KnownIps {
     /// Returns the addresses to try for a node, in order.
     pub(super) fn candidates(&self, name: &str) -> Vec<IpAddr> {
         let reported = self.reported.lock().get(name).copied();
-        let mut ips = Vec::from_iter(self.seen(name).into_iter().chain(reported));
+        let mut ips: Vec<_> = self.seen(name).into_iter().chain(reported).collect();
         ips.dedup();
         ips
     }

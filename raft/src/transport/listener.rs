@@ -103,7 +103,9 @@ async fn accept(
                 return;
             }
         };
-        let (connections, peers, log) = (connections.clone(), Arc::clone(&peers), Arc::clone(&log));
+        let connections = connections.clone();
+        let peers = Arc::clone(&peers);
+        let log = Arc::clone(&log);
         tokio::spawn(async move {
             admit(incoming, (&connections, peers), &log).await;
             drop(permit);

@@ -130,7 +130,8 @@ impl Peer {
 
     /// Returns how much a timeout must add per round trip to the peer; zero on a local network.
     pub(crate) fn round_trip(&self) -> Duration {
-        latency::allowance(self.contact.latency().map_or(Duration::ZERO, |it| it.round_trip))
+        let measured = self.contact.latency().map_or(Duration::ZERO, |latency| latency.round_trip);
+        latency::allowance(measured)
     }
 
     /// Returns the lookup or TLS error that keeps this node from reaching the peer, if any.
@@ -187,7 +188,7 @@ impl Dialer {
     /// Returns the addresses to dial.
     fn candidates(&self) -> Vec<String> {
         let Addresses { configured, greeted, registered } = self.addresses.lock().clone();
-        let mut addresses = Vec::from_iter(configured.into_iter().chain(greeted));
+        let mut addresses: Vec<_> = configured.into_iter().chain(greeted).collect();
         addresses.dedup();
         if addresses.is_empty() {
             addresses.extend(registered);
@@ -258,16 +259,14 @@ pub struct RoundTrips {
 impl Peers {
     /// Creates the peers from the seeds, which include this node, `me`.
     pub fn new(transport: Arc<dyn Transport>, me: &str, seeds: BTreeMap<String, String>) -> Self {
-        let (me, upgrade) = (me.to_owned(), Arc::new(Upgrade::new()));
-        let (known, longest) = (Mutex::default(), Mutex::default());
         let peers = Self {
             transport,
-            me,
-            known,
+            me: me.to_owned(),
+            known: Mutex::default(),
             seeds: Mutex::default(),
             traffic: Mutex::default(),
-            longest,
-            upgrade,
+            longest: Mutex::default(),
+            upgrade: Arc::new(Upgrade::new()),
         };
         peers.set_seeds(seeds);
         peers

@@ -6,8 +6,8 @@ use api::collection::Layout;
 use api::limits::KEY_BYTES_MAX_V3;
 use api::meta::BeginDrop;
 use api::service::{
-    Ack, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Write, WriteResult,
-    Written,
+    Ack, Bounds, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Write,
+    WriteResult, Written,
 };
 use api::{GroupId, Unavailable, Verdict, version};
 
@@ -24,7 +24,8 @@ impl Router {
 
     /// Reads one row.
     pub async fn get(&self, call: Call, get: Get) -> Result<Found, RequestError> {
-        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let cluster = &self.node.cluster()?;
+        let attempts = &mut self.attempts(call);
         match get.revision {
             None => self.read_row(cluster, &get, attempts).await,
             Some(_) => Box::pin(self.read_past_row(cluster, &get, attempts)).await,
@@ -33,10 +34,11 @@ impl Router {
 
     /// Reads one page of rows.
     pub async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
-        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let cluster = &self.node.cluster()?;
+        let attempts = &mut self.attempts(call);
         // LMDB in an older release fails on a bound that is longer than its keys.
-        if let Range::Keys(it) = &scan.range
-            && it.end.iter().chain([&it.start, &it.prefix]).any(|it| it.len() > KEY_BYTES_MAX_V3)
+        if let Range::Keys(Bounds { start, end, prefix }) = &scan.range
+            && end.iter().chain([start, prefix]).any(|key| key.len() > KEY_BYTES_MAX_V3)
         {
             self.require_version(cluster, version::LONG_KEYS, attempts.left()).await?;
         }
@@ -78,7 +80,8 @@ impl Router {
     /// Drops a collection, and waits until no group serves it.
     pub async fn drop_collection(&self, call: Call, name: String) -> Result<Ack, RequestError> {
         let cluster = self.node.cluster()?;
-        let (started, timeout) = (Instant::now(), call.timeout);
+        let started = Instant::now();
+        let timeout = call.timeout;
         let operation = BeginDrop(name);
         let (outcome, replay) = self.meta_write(&cluster, call, operation).await?;
         if outcome.verdict == Verdict::NotFound {
@@ -108,6 +111,9 @@ impl Router {
 
     /// Whether the cluster has a data group, as far as this node knows.
     pub fn has_groups(&self) -> bool {
-        self.node.cluster().and_then(|it| it.meta()).is_ok_and(|meta| !meta.groups.is_empty())
+        self.node
+            .cluster()
+            .and_then(|cluster| cluster.meta())
+            .is_ok_and(|meta| !meta.groups.is_empty())
     }
 }

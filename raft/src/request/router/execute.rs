@@ -66,7 +66,8 @@ impl Router {
         call: Call,
         request: R,
     ) -> Result<(R::Result, bool), RequestError> {
-        let (mut operation, mut attempts) = (request.into(), self.attempts(call));
+        let mut operation = request.into();
+        let mut attempts = self.attempts(call);
         let executed =
             self.execute::<MetaOperation>(cluster, &mut operation, &mut attempts).await?;
         Ok((executed.outcome.into(), executed.replay))
@@ -79,7 +80,8 @@ impl Router {
         proposal: &mut P,
         attempts: &mut Attempts,
     ) -> Result<Executed, RequestError> {
-        let (fingerprint, mut issued_at_ms) = (proposal.fingerprint(), None);
+        let fingerprint = proposal.fingerprint();
+        let mut issued_at_ms = None;
         loop {
             let Destination { owner, collection, is_probe } =
                 proposal.route(self, cluster, attempts).await?;

@@ -107,9 +107,10 @@ impl IdSpace {
     ) -> Result<(), RequestError> {
         let period = self.started.elapsed().as_secs() / PERIOD_SECONDS;
         let held_bytes = self.ledger.lock().held_bytes(account, period);
-        let allowance_bytes = match account.grows_state {
-            true => or_tiny(ALLOWANCE_BYTES, 1 << 10),
-            false => DELETES_ALLOWANCE_BYTES,
+        let allowance_bytes = if account.grows_state {
+            or_tiny(ALLOWANCE_BYTES, 1 << 10)
+        } else {
+            DELETES_ALLOWANCE_BYTES
         };
         let Some(extra_bytes) = held_bytes.checked_sub(allowance_bytes) else { return Ok(()) };
 

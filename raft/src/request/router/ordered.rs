@@ -27,7 +27,8 @@ impl Router {
         (scan, bounds): (&Scan, &Bounds),
         attempts: &mut Attempts,
     ) -> Result<Option<Page>, RequestError> {
-        let (mut range, mut revision) = (KeyRange::from(bounds), scan.revision);
+        let mut range = KeyRange::from(bounds);
+        let mut revision = scan.revision;
         if let Some(cursor) = &scan.cursor {
             let (first, last_key) =
                 read_cursor(cursor, target.id).ok_or(RequestError::BadCursor)?;

@@ -22,7 +22,8 @@ impl Router {
         call: Call,
         name: &'n str,
     ) -> Result<Option<Target<'n>>, RequestError> {
-        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let cluster = &self.node.cluster()?;
+        let attempts = &mut self.attempts(call);
         self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
         self.existing_ordered_or_fresh(cluster, name, attempts).await
     }
@@ -37,7 +38,8 @@ impl Router {
         read: Read,
         consistency: Consistency,
     ) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
-        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let cluster = &self.node.cluster()?;
+        let attempts = &mut self.attempts(call);
         self.gather(cluster, (target, shards), &read, consistency, attempts).await
     }
 
@@ -51,11 +53,12 @@ impl Router {
         consistency: Consistency,
         read: impl Fn(Layout) -> Option<Read>,
     ) -> Result<Option<(Target<'n>, Vec<Reply>)>, RequestError> {
-        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let cluster = &self.node.cluster()?;
+        let attempts = &mut self.attempts(call);
         self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
         loop {
             let mut target = self.collection(cluster, name, consistency, attempts).await?;
-            if target.is_some_and(|it| read(it.layout()).is_none()) {
+            if target.is_some_and(|target| read(target.layout()).is_none()) {
                 target = self.existing(cluster, name, attempts).await?;
             }
             let Some(target) = target else { return Ok(None) };
@@ -111,12 +114,16 @@ impl Router {
             let send = |(&gid, &shards): (&GroupId, &ShardSet)| {
                 let query = Query { collection: target.id, shards, read: read.clone() };
                 lookup::send(&self.node, gid, query, freshness, deadline, tenant)
-                    .map(move |it| (gid, it))
+                    .map(move |result| (gid, result))
             };
-            let (mut failed, mut is_unopened) = (None, false);
+            let mut failed = None;
+            let mut is_unopened = false;
             let results = match owners.first_key_value() {
                 Some(only) if owners.len() == 1 => vec![send(only).await],
-                _ => join_all(Vec::from_iter(owners.iter().map(send))).await,
+                _ => {
+                    let lookups: Vec<_> = owners.iter().map(send).collect();
+                    join_all(lookups).await
+                }
             };
             for (gid, result) in results {
                 match result {

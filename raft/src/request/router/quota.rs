@@ -113,7 +113,7 @@ impl Router {
     /// Measures every collection that has a quota, and forgets all others.
     pub async fn measure_quotas(&self, meta: &MetaState) {
         let targets = meta.quotas().filter_map(|(name, _)| Target::of(meta, name));
-        let targets = BTreeMap::from_iter(targets.map(|target| (target.id, target)));
+        let targets: BTreeMap<_, _> = targets.map(|target| (target.id, target)).collect();
         self.quotas.0.lock().retain(|id, _| targets.contains_key(id));
         for target in targets.into_values() {
             let meter = self.quotas.of(target.id);

@@ -88,7 +88,8 @@ impl Router {
             Some(_) => Admission::MayBeRetry,
             None => Admission::New,
         };
-        let (cluster, attempts) = (&self.node.cluster()?, &mut self.attempts(call));
+        let cluster = &self.node.cluster()?;
+        let attempts = &mut self.attempts(call);
         let version = action.cluster_version();
         if version > 0 {
             self.require_version(cluster, version, attempts.left()).await?;
@@ -170,11 +171,10 @@ impl Router {
         step: Maintenance,
         read: &Attempts,
     ) -> Result<(), RequestError> {
-        let (name, action, creation) = (target.name, Action::Maintain(step), Creation::Unprobed);
         let mut submission = Submission {
-            name,
-            action,
-            creation,
+            name: target.name,
+            action: Action::Maintain(step),
+            creation: Creation::Unprobed,
             admission: Admission::Granted,
             alias: None,
             rejection: None,
@@ -359,7 +359,8 @@ impl<'a> Submission<'a> {
         }
         // The inner request has an id of its own, because creating a collection is idempotent.
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
-        let (name, settings) = (self.name, Settings { layout, ..Settings::default() });
+        let name = self.name;
+        let settings = Settings { layout, ..Settings::default() };
         let (created, _) = match layout {
             Layout::Hashed => {
                 router.meta_write(cluster, call, CreateCollection(name.to_owned())).await?
