@@ -131,7 +131,8 @@ impl GatewayError {
 
     /// Renders the error as etcd's JSON gateway does. No text has a character that JSON escapes.
     pub(crate) fn etcd_json(self) -> HttpResponse {
-        let (text, code) = (self.text, self.code as i32);
+        let text = self.text;
+        let code = self.code as i32;
         let body = format!(r#"{{"error":"{text}","code":{code},"message":"{text}"}}"#);
         self.response("application/json", body.into())
     }
@@ -157,6 +158,6 @@ impl GatewayError {
 
     fn headers(self, error: HeaderName) -> HeaderMap {
         let headers = [(error, self.name), (APPLIED, self.applied)];
-        HeaderMap::from_iter(headers.map(|(name, value)| (name, HeaderValue::from_static(value))))
+        headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect()
     }
 }
