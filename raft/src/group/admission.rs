@@ -142,7 +142,8 @@ impl Group {
             let mut unapplied = self.unapplied.lock().clone();
             let estimate = self.estimate_entries(entries, &mut unapplied, spare_bytes).await;
 
-            let budget = SpaceBudget::of(spare_bytes.saturating_sub(estimate.copied_bytes));
+            let budget =
+                SpaceBudget::for_follower(spare_bytes.saturating_sub(estimate.copied_bytes));
             let cost = DeleteCost { bytes: estimate.added_bytes, is_divisible: false };
             if cost.bytes > 0 && !space.admit_delete(self.gid, budget, cost) {
                 return false;

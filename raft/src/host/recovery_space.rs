@@ -71,7 +71,7 @@ pub struct SpaceBudget {
 
 impl SpaceBudget {
     /// Returns the budget of a follower, which may use all of its `spare_bytes`.
-    pub fn of(spare_bytes: u64) -> Self {
+    pub fn for_follower(spare_bytes: u64) -> Self {
         Self { step_bytes: spare_bytes, whole_bytes: spare_bytes, pending_bytes: 0 }
     }
 

@@ -307,7 +307,7 @@ impl Node {
                 peer.contact.reported(incarnation, hello.progress.as_ref());
             }
             traffic.round_trips.record(sent.elapsed());
-            peer.contact.measured(Latency::of_hello(sent_ms, sent.elapsed(), hello.wall_ms));
+            peer.contact.measured(Latency::from_hello(sent_ms, sent.elapsed(), hello.wall_ms));
             if let Some(other) = cluster.and_then(|own| other_cluster(own, &hello.cluster)) {
                 self.foreign.record(&peer.name, other);
             } else {

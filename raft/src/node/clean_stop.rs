@@ -76,7 +76,7 @@ impl CleanStop {
         file::remove_if_present(&path.with_extension("tmp"))?;
         let written = match fs::metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            metadata => FileStamp::of(&metadata.or_fault("stat file", &path)?),
+            metadata => FileStamp::from_metadata(&metadata.or_fault("stat file", &path)?),
         };
         let text = sealed::read(&path).ok().flatten();
         file::remove_if_present(&path)?;
@@ -111,7 +111,7 @@ impl CleanStop {
 }
 
 impl FileStamp {
-    fn of(file: &fs::Metadata) -> Self {
+    fn from_metadata(file: &fs::Metadata) -> Self {
         let ctime = (file.ctime(), file.ctime_nsec());
         Self { device: file.dev(), inode: file.ino(), bytes: file.len(), ctime }
     }
@@ -126,7 +126,7 @@ fn stamps(data: &Path, groups: &BTreeSet<GroupId>) -> io::Result<BTreeMap<PathBu
             let metadata = fs::metadata(data.join(&path))?;
             // Even a reader such as `rdb inspect` writes to the lock file.
             if metadata.is_file() && !path.ends_with(LOCK_FILE) {
-                files.insert(path, FileStamp::of(&metadata));
+                files.insert(path, FileStamp::from_metadata(&metadata));
             }
         }
     }

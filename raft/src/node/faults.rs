@@ -87,7 +87,7 @@ impl Faults {
     /// Returns the part that has failed a check, if this node repairs such damage.
     pub(crate) fn repairable_part(&self, fault: &Fault) -> Option<Part> {
         let may_repair = self.options.auto_repair && fault.is_corruption();
-        Part::of(&fault.path, &self.data).filter(|_| may_repair)
+        Part::from_path(&fault.path, &self.data).filter(|_| may_repair)
     }
 
     /// Records damage. The error is the message with which the node must stop instead.

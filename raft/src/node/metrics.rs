@@ -18,7 +18,10 @@ impl Node {
         let peers: BTreeMap<_, _> = others.map(|node| (node.name.clone(), node)).collect();
         let members = peers.values().filter(|node| node.node_id != 0);
         Metrics {
-            groups: cluster.as_deref().map(|cluster| of_groups(self, cluster)).unwrap_or_default(),
+            groups: cluster
+                .as_deref()
+                .map(|cluster| group_metrics(self, cluster))
+                .unwrap_or_default(),
             log: cluster.as_ref().and(self.opened.get()).map(|opened| opened.wal.metrics()),
             space: Some(self.space.metrics()),
             scrub: cluster.map(|_| *self.scrubbed.lock()),
@@ -30,17 +33,17 @@ impl Node {
     }
 }
 
-fn of_groups(node: &Node, cluster: &Cluster) -> Vec<GroupMetrics> {
+fn group_metrics(node: &Node, cluster: &Cluster) -> Vec<GroupMetrics> {
     let view = cluster.view();
     let metrics = view.groups.values().map(|group| GroupMetrics {
         group: group.gid,
-        raft: of_raft(node, cluster, group),
+        raft: raft_metrics(node, cluster, group),
         state: group.store.metrics(),
     });
     metrics.collect()
 }
 
-fn of_raft(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
+fn raft_metrics(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
     let metrics = group.handle.metrics();
     let leader = node.live_leader(cluster, group.gid);
     let committed = metrics.local_committed.map_or(0, |at| at.index);

@@ -75,7 +75,7 @@ pub(crate) struct MemoryShare {
 
 impl MemoryShare {
     /// Returns the share of `gid` on a node that has replicas of this many data groups.
-    pub(crate) fn of(memory_bytes: usize, gid: GroupId, data_groups: usize) -> Self {
+    pub(crate) fn for_group(memory_bytes: usize, gid: GroupId, data_groups: usize) -> Self {
         let meta = memory_bytes / META_PARTS;
         let is_meta = gid == GroupId::META;
         let bytes = if is_meta { meta } else { (memory_bytes - meta) / data_groups.max(1) };
@@ -122,7 +122,7 @@ mod tests {
     fn the_shares_of_all_groups_add_up_to_the_budget() {
         let budget = 256 << 20;
         for groups in [1, 2, 7, 64] {
-            let share = |gid| MemoryShare::of(budget, GroupId(gid), groups as usize);
+            let share = |gid| MemoryShare::for_group(budget, GroupId(gid), groups as usize);
             let sum: usize = (0..=groups).map(share).map(|it| it.tail_bytes + it.state_bytes).sum();
             assert!((budget - 64..=budget).contains(&sum), "{groups} groups: {sum}");
         }

@@ -39,7 +39,7 @@ pub(crate) enum Part {
 
 impl Part {
     /// Returns the log or the state that `path` belongs to, within the data directory `data`.
-    pub(super) fn of(path: &Path, data: &Path) -> Option<Self> {
+    pub(super) fn from_path(path: &Path, data: &Path) -> Option<Self> {
         if path.starts_with(data.join(LOG_FOLDER)) {
             return Some(Self::Log);
         }
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn only_the_log_and_the_states_can_be_repaired() {
-        let part = |path: &str| Part::of(Path::new(path), Path::new("data"));
+        let part = |path: &str| Part::from_path(Path::new(path), Path::new("data"));
         assert_eq!(part("data/replication/journal"), Some(Part::Log));
         assert_eq!(part("data/state/2"), Some(SECOND));
         assert_eq!(part("data/state/1/marker"), Some(FIRST));

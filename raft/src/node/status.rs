@@ -35,7 +35,7 @@ impl Node {
                 .view()
                 .groups
                 .values()
-                .map(|group| of_group(self, &usage, &cluster, group))
+                .map(|group| group_status(self, &usage, &cluster, group))
                 .collect()
         });
         Status {
@@ -126,7 +126,7 @@ impl Node {
     }
 }
 
-fn of_group(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) -> GroupStatus {
+fn group_status(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) -> GroupStatus {
     // Flush the apply backlog, so that the next status shows all committed entries as applied.
     group.freshen();
     let metrics = group.handle.metrics();
@@ -164,13 +164,13 @@ fn of_group(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) -> Gro
         applied: group.applied_index(),
         shards,
         state_bytes: usage.state_bytes(group.gid),
-        snapshot: group.store.listed_snapshot().as_ref().and_then(of_snapshot),
+        snapshot: group.store.listed_snapshot().as_ref().and_then(snapshot_status),
         replicas: replicas.collect(),
     }
 }
 
 /// Returns `None` for a snapshot of a state that had applied nothing.
-fn of_snapshot(file: &SnapshotFile) -> Option<SnapshotStatus> {
+fn snapshot_status(file: &SnapshotFile) -> Option<SnapshotStatus> {
     let index = file.header().last_index()?;
     Some(SnapshotStatus { index, bytes: file.bytes(), file: file.name() })
 }

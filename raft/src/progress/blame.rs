@@ -45,10 +45,10 @@ impl Witnesses {
 
         let witnesses = reports.map(|(id, report)| {
             let before = self.0.get(&id).copied().unwrap_or_default();
-            let is_served = report.of(group).all(|wait| wait.stage.is_storage());
-            let storage = report.of(group).filter(|wait| wait.stage.is_storage());
+            let is_served = report.waits_in(group).all(|wait| wait.stage.is_storage());
+            let storage = report.waits_in(group).filter(|wait| wait.stage.is_storage());
             let witness = Witness {
-                able_for: extend(before.able_for, !report.of(group).any(disables)),
+                able_for: extend(before.able_for, !report.waits_in(group).any(disables)),
                 served_for: extend(before.served_for, is_served),
                 storage_wait: storage.map(|wait| wait.waited).max().unwrap_or_default(),
             };

@@ -86,7 +86,7 @@ impl Tracker {
 
         let Some(leader) = group.leader() else { return };
         let mut reported =
-            tick.links.report(leader).into_iter().flat_map(|report| report.of(group.gid));
+            tick.links.report(leader).into_iter().flat_map(|report| report.waits_in(group.gid));
         let waits_on_leader =
             reported.any(|wait| holds_renewals(wait.stage, wait.waited) && !wait.has_ended);
 

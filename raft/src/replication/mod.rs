@@ -136,7 +136,7 @@ where
 /// Returns an error if the follower reports that its log hangs, and the group works without it.
 fn hung_log_error(link: &Link) -> Option<RPCError<Types>> {
     let report = link.network.cluster.view().report(link.to)?;
-    let mut faults = report.of(link.network.group).filter(|wait| wait.at_fault);
+    let mut faults = report.waits_in(link.network.group).filter(|wait| wait.at_fault);
     let is_hung = faults.any(|wait| wait.stage == Stage::Sync && wait.waited >= HUNG_MAX);
     is_hung.then(|| unreachable("the follower's log hangs"))
 }

@@ -235,7 +235,7 @@ impl Lookup for LookupService {
         if group.gid == GroupId::META || !group.has_caught_up() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
-        let limit = ReplyLimit::of(&request);
+        let limit = ReplyLimit::from_request(&request);
         let peer::LookupRequest { timeout_ms, query, stale, after_index, tenant, .. } =
             request.into_inner();
         let query = Query::from_bytes(query)

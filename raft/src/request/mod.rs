@@ -99,7 +99,7 @@ impl request_server::Request for RequestService {
             return Err(Status::failed_precondition("this replica does not serve row reads"));
         }
         let timeout = timeout(request.get_ref().timeout_ms);
-        let limit = reply_limit::ReplyLimit::of(&request);
+        let limit = reply_limit::ReplyLimit::from_request(&request);
         let query = Query::decode(request.into_inner());
         let query =
             query.ok_or(Status::invalid_argument("read is malformed or over its limits"))?;

@@ -40,7 +40,7 @@ pub(super) fn reply<M>(response: Result<Response<M>, Status>) -> Option<M> {
 }
 
 impl ReplyLimit {
-    pub(super) fn of<M>(request: &Request<M>) -> Self {
+    pub(super) fn from_request<M>(request: &Request<M>) -> Self {
         Self(stated_bytes(request.metadata()).unwrap_or(usize::MAX))
     }
 

@@ -161,7 +161,7 @@ impl Router {
         consistency: Consistency,
         attempts: &mut Attempts,
     ) -> Result<Option<Target<'n>>, RequestError> {
-        let known = Target::of(&*cluster.meta()?, name);
+        let known = Target::find(&*cluster.meta()?, name);
         if known.is_some() || consistency == Consistency::Stale {
             return Ok(known);
         }
@@ -178,7 +178,7 @@ impl Router {
         loop {
             let view = self.fresh_meta_view(cluster, attempts).await?;
             if !view.is_dropping(name) {
-                return Ok(Target::of(&view, name));
+                return Ok(Target::find(&view, name));
             }
             attempts.pause(&cluster.access(GroupId::META)?).await?;
         }

@@ -146,8 +146,8 @@ impl Housekeeper {
             let measured = Arc::clone(group);
             let free_bytes = self.space.metrics().free_bytes;
             let trigger = self.share();
-            let turn = Turn::of(&self.cluster, gid);
-            let check = move || is_due(Sizes::of(&measured, free_bytes), trigger, turn);
+            let turn = Turn::for_group(&self.cluster, gid);
+            let check = move || is_due(Sizes::measure(&measured, free_bytes), trigger, turn);
             let may_be_due = group.log_bytes_behind_snapshot() >= trigger.log_bytes / TIGHT_DIVISOR;
             let is_due = may_be_due && disk::blocking::run(check).await.unwrap_or(false);
 

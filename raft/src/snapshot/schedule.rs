@@ -34,7 +34,7 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    pub(super) fn of(group: &Group, free: u64) -> Self {
+    pub(super) fn measure(group: &Group, free: u64) -> Self {
         Self {
             log: group.log_bytes_behind_snapshot(),
             state: group.store.used_bytes().unwrap_or(0),
@@ -92,7 +92,7 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    pub(super) fn of(cluster: &Cluster, group: GroupId) -> Self {
+    pub(super) fn for_group(cluster: &Cluster, group: GroupId) -> Self {
         let mut replicas = majority::ids(cluster.view().voters(group));
         replicas.insert(cluster.me);
         Self {

@@ -296,7 +296,7 @@ impl Node {
         let placed =
             cluster.topology().replicas_of(cluster.me).filter(|(gid, _)| is_data(gid)).count();
         let open = cluster.view().groups.keys().copied().filter(is_data).count();
-        MemoryShare::of(self.options.memory.storage_bytes, gid, placed.max(open))
+        MemoryShare::for_group(self.options.memory.storage_bytes, gid, placed.max(open))
     }
 
     /// Waits until no request holds the closed replica any more.

@@ -37,7 +37,7 @@ pub struct Latency {
 impl Latency {
     /// Computes the latency of one hello, sent at `sent_ms` by this node's clock and handled at
     /// `peer_ms` by the peer's.
-    pub(crate) fn of_hello(sent_ms: u64, round_trip: Duration, peer_ms: u64) -> Self {
+    pub(crate) fn from_hello(sent_ms: u64, round_trip: Duration, peer_ms: u64) -> Self {
         let one_way_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
         let arrived_ms = sent_ms.saturating_add(one_way_ms);
         Self { round_trip, clock_offset_ms: peer_ms.wrapping_sub(arrived_ms).cast_signed() }
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn the_offset_is_signed_and_excludes_the_travel_time() {
         for (peer_ms, offset_ms) in [(10_075, 0), (13_075, 3_000), (75, -10_000)] {
-            let measured = Latency::of_hello(10_000, Duration::from_millis(150), peer_ms);
+            let measured = Latency::from_hello(10_000, Duration::from_millis(150), peer_ms);
             assert_eq!(measured, sample(150, offset_ms));
         }
     }

@@ -36,7 +36,7 @@ impl ProgressReport {
     }
 
     /// Returns the waits in one group.
-    pub(crate) fn of(&self, group: GroupId) -> impl Iterator<Item = &Wait> + Clone {
+    pub(crate) fn waits_in(&self, group: GroupId) -> impl Iterator<Item = &Wait> + Clone {
         self.waits.iter().filter(move |wait| wait.group == group)
     }
 }

@@ -85,7 +85,7 @@ impl Router {
         name: &'n str,
         attempts: &mut Attempts,
     ) -> Result<Option<Target<'n>>, RequestError> {
-        match Target::of(&*cluster.meta()?, name) {
+        match Target::find(&*cluster.meta()?, name) {
             Some(target) if target.layout() == Layout::Ordered => Ok(Some(target)),
             _ => Box::pin(self.existing(cluster, name, attempts)).await,
         }

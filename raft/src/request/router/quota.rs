@@ -74,7 +74,7 @@ impl Reading {
 }
 
 impl Meters {
-    fn of(&self, collection: CollectionId) -> Arc<Meter> {
+    fn meter(&self, collection: CollectionId) -> Arc<Meter> {
         Arc::clone(self.0.lock().entry(collection).or_default())
     }
 }
@@ -88,7 +88,7 @@ impl Router {
         time_left: Duration,
     ) -> Result<(), RequestError> {
         let Some(max_bytes) = target.quota_bytes else { return Ok(()) };
-        let meter = self.quotas.of(target.id);
+        let meter = self.quotas.meter(target.id);
         let arrived = Instant::now();
         let is_outdated = || meter.reading.lock().is_outdated(max_bytes, arrived);
         if is_outdated() {
@@ -112,11 +112,11 @@ impl Router {
 
     /// Measures every collection that has a quota, and forgets all others.
     pub async fn measure_quotas(&self, meta: &MetaState) {
-        let targets = meta.quotas().filter_map(|(name, _)| Target::of(meta, name));
+        let targets = meta.quotas().filter_map(|(name, _)| Target::find(meta, name));
         let targets: BTreeMap<_, _> = targets.map(|target| (target.id, target)).collect();
         self.quotas.0.lock().retain(|id, _| targets.contains_key(id));
         for target in targets.into_values() {
-            let meter = self.quotas.of(target.id);
+            let meter = self.quotas.meter(target.id);
             let _measuring = meter.measuring.lock().await;
             self.measure(target, &meter).await;
         }
@@ -126,7 +126,7 @@ impl Router {
     pub fn quota_usage(&self, meta: &MetaState, name: &str) -> Option<QuotaUsage> {
         let collection = meta.collection(name)?;
         let max_bytes = collection.quota_bytes?;
-        Some(self.quotas.of(collection.id).reading.lock().usage(max_bytes))
+        Some(self.quotas.meter(collection.id).reading.lock().usage(max_bytes))
     }
 
     async fn measure(&self, target: Target<'_>, meter: &Meter) {

@@ -20,7 +20,7 @@ pub struct Target<'n> {
 
 impl<'n> Target<'n> {
     /// The collection that serves requests for `name` in this view.
-    pub(super) fn of(meta: &MetaState, name: &'n str) -> Option<Self> {
+    pub(super) fn find(meta: &MetaState, name: &'n str) -> Option<Self> {
         let collection = meta.collection(name).filter(|collection| !collection.dropping)?;
         Some(Self {
             name,

@@ -314,7 +314,7 @@ impl<'a> Submission<'a> {
         let layout = || {
             if needs_ordered { Layout::Ordered } else { router.node.default_layout(cluster, name) }
         };
-        let found = match (Target::of(&*cluster.meta()?, name), self.action.creates()) {
+        let found = match (Target::find(&*cluster.meta()?, name), self.action.creates()) {
             (Some(target), _) if !needs_ordered || target.layout() == Layout::Ordered => {
                 Some(target)
             }
