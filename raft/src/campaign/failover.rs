@@ -59,18 +59,23 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
 async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, turn: Duration) {
     let mut leadership = group.leadership.clone();
     let Leadership { term, leader: Some(leader) } = *leadership.borrow_and_update() else { return };
+
     let mut stale_candidate = group.stale_candidate.subscribe();
+    // Every member ends its lease first, because it grants no pre-vote while that lasts (C3).
     if leader != gone || group.handle.release(term, gone).await.is_err() {
         return;
     }
+
     let voters = majority::ids(cluster.view().voters(group.gid));
     if !voters.contains(&cluster.me) || !group.has_caught_up() {
         return;
     }
+
     let others = voters.into_iter().filter(|id| *id != gone);
     let candidates = candidates(group.gid, others, |id| {
         if id == cluster.me { space.metrics().is_short() } else { space.disks.is_short(id) }
     });
+
     let moment = turn / CHANCES;
     let mut campaign_at = Instant::now() + turn * before(&candidates, cluster.me, None);
     let mut chances = CHANCES;

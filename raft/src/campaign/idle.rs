@@ -24,10 +24,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
         tokio::time::sleep(turn).await;
         let view = cluster.view();
         logs.retain(|gid, _| view.groups.contains_key(gid));
+
         for group in view.groups.values() {
             let (bytes, turns, was_idle) = logs.entry(group.gid).or_insert((0, 0, false));
             let has_grown = std::mem::replace(bytes, group.appended_bytes()) != *bytes;
             *turns = if has_grown { 0 } else { IDLE_TURNS.min(*turns + 1) };
+
             let leads = group.leader() == Some(cluster.me);
             let is_idle = *turns == IDLE_TURNS && leads;
             if std::mem::replace(was_idle, is_idle) != is_idle {

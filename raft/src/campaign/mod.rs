@@ -82,6 +82,7 @@ impl Campaign for CampaignService {
         let pre_vote = message.pre_vote;
         let request = message::read_vote_request(message, group.log.vote());
         let request = request.map_err(|bad| reject(&bad))?;
+
         let candidate = request.vote.leader_id.node_id;
         let last = request.last_log_id;
         let response = group.handle.vote(request, pre_vote).await;
@@ -89,6 +90,7 @@ impl Campaign for CampaignService {
         if response.last_log_id > last {
             group.stale_candidate.send_replace(Some(candidate));
         }
+
         CrashPoint::VoteResponding.reached();
         Ok(Response::new(message::vote_response(&response)))
     }

@@ -119,6 +119,7 @@ pub(crate) async fn transfer_all(cluster: &Cluster, space: &Space) {
     let me = cluster.me;
     let mut led = cluster.view().led_by(me);
     led.retain(|group| !followers(group, cluster).is_empty());
+
     for group in &led {
         let followers = followers(group, cluster);
         // The follower with the longest log takes over fastest, but avoid one with a slow or
@@ -132,6 +133,7 @@ pub(crate) async fn transfer_all(cluster: &Cluster, space: &Space) {
             start_transfer(group, cluster, *candidate).await;
         }
     }
+
     let transferred = futures::future::join_all(led.iter().map(|group| taken_over(group, me)));
     if tokio::time::timeout(transfer_timeout(cluster), transferred).await.is_err() {
         // This is expected when all nodes are stopped together.
@@ -155,6 +157,7 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
             }
             *node.slow_at.lock() = Some(Instant::now());
         }
+
         let is_urgent = cluster.view().standing.yields || node.space.metrics().is_short();
         let is_unfit = is_slow || is_urgent;
         let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space, is_urgent).await;

@@ -51,10 +51,12 @@ impl Handle {
         let callback = Callback::new(committed, move |result: ProposalResult| {
             let _gone = done.send(result);
         });
+
         let proposed = self.0.client_write_ff(payload, Some(callback)).await;
         if proposed.is_err() {
             return Err(Unavailable::Stopping);
         }
+
         let unknown = Unavailable::Unknown { group, waited: std::time::Duration::ZERO };
         match outcome.await {
             Ok(Ok(written)) => Ok(written.data),

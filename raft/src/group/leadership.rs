@@ -39,6 +39,7 @@ pub(crate) fn watch_leadership(
 ) -> watch::Receiver<Leadership> {
     let mut metrics = handle.0.server_metrics();
     let (sender, receiver) = watch::channel(Leadership::default());
+
     tokio::spawn(async move {
         // Losing contact with a leader and regaining it does not count as a change.
         let mut in_office = Leadership::default();
@@ -49,11 +50,13 @@ pub(crate) fn watch_leadership(
                 let now = Leadership::paired((vote.term, vote.node_id), metrics.current_leader);
                 (now, Arc::clone(&metrics.membership_config))
             };
+
             if cluster.view().memberships.get(&group) != Some(&membership) {
                 cluster.update(|view| {
                     view.memberships.insert(group, membership);
                 });
             }
+
             let before = *sender.borrow();
             if now != before {
                 sender.send_replace(now);
@@ -62,6 +65,7 @@ pub(crate) fn watch_leadership(
                 in_office = now;
                 changes.add();
             }
+
             match now.leader {
                 _ if now == before => {}
                 Some(leader) => {
@@ -73,6 +77,7 @@ pub(crate) fn watch_leadership(
                 }
                 None => {}
             }
+
             if metrics.changed().await.is_err() {
                 return;
             }

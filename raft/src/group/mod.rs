@@ -136,6 +136,7 @@ impl Group {
         let applied = store.applied();
         let commits = Arc::<DurationHistogram>::default();
         let time = Arc::<GroupTime>::default();
+
         let shared = Arc::new(Shared {
             gid,
             handle: handle.clone(),
@@ -152,11 +153,13 @@ impl Group {
             forwarded: Counter::default(),
             commits: Arc::clone(&commits),
         });
+
         let proposer = Arc::new(proposer(Arc::clone(&shared)));
         let writer = Writer::new(gid, Arc::clone(&proposer) as Arc<dyn Propose>);
         let reader = Reader::new(gid, proposer);
         tokio::spawn(Arc::clone(&time).follow(applied.clone()));
         let snapshot_at_bytes = AtomicU64::new(0);
+
         Arc::new(Self {
             gid,
             handle,
@@ -292,6 +295,7 @@ impl Group {
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| read.is_covered_by(applied));
         let reached = tokio::time::timeout_at(deadline, reached);
+
         tokio::select! {
             biased;
             reached = reached => match reached {

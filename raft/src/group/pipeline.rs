@@ -68,6 +68,7 @@ impl Pipeline {
             round.await;
             depth.fetch_sub(weight, Ordering::Relaxed);
         });
+
         let overlaps = has_room && !distance.is_zero();
         let limit = if overlaps { distance / ROUNDS_PER_TRIP } else { BLOCKED_MAX };
         if timeout(limit, &mut running).await.is_err() {

@@ -107,9 +107,12 @@ impl Reader {
             queue.for_peer |= for_peer;
             !std::mem::replace(&mut queue.has_task, true)
         };
+
         if start {
+            // Rounds run in their own task, so that one reader's deadline ends none of them (R2).
             tokio::spawn(Arc::clone(self).run());
         }
+
         let expired = Unavailable::Expired { group: self.group, waited: timeout };
         let response = tokio::time::timeout(timeout, response).await;
         self.waits.record(since.elapsed());

@@ -68,6 +68,7 @@ pub fn check_route(
     if route.to != cluster.me.0 {
         return Err(format!("message is for node {}", route.to));
     }
+
     let view = cluster.view();
     let gid = GroupId(route.group);
     let from = NodeId(route.from);

@@ -107,10 +107,12 @@ impl Cluster {
         self.view.send_modify(|view| {
             let view = Arc::make_mut(view);
             change(view);
+
             let members = view.memberships.values().flat_map(|membership| membership.nodes());
             let nodes = members.map(|(id, node)| (*id, node)).chain(view.topology.members());
             let nodes = nodes.filter(|(id, _)| view.topology.state(*id) != Some(State::Removed));
             view.nodes = nodes.map(|(id, node)| (id, node.clone())).collect();
+
             let others = view.nodes.iter().filter(|(_, node)| node.name != self.peers.own_name());
             let peers = others.map(|(id, node)| {
                 let peer = self.peers.register(&node.name);

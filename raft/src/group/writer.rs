@@ -161,10 +161,13 @@ impl Writer {
         let deadline = since + timeout;
         let unit =
             Unit { commands, bytes, origin, since, deadline, stage: Arc::clone(&stage), done };
+
         let batch = self.enqueue(lane, unit)?;
         if let Some(batch) = batch {
+            // The batch runs in its own task, because this future may be dropped (Q2).
             tokio::spawn(Arc::clone(self).run(Arc::clone(lane), batch));
         }
+
         let group = self.group;
         match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(result)) => result,
@@ -223,9 +226,11 @@ impl Writer {
                 return;
             }
         }
+
         let started = Instant::now();
         let results = self.propose(&units).await;
         self.batches.record(started.elapsed());
+
         match results {
             Ok(results) => {
                 let needs_space = |unit: &Unit| self.proposer.grows_state(&unit.commands);
@@ -329,9 +334,13 @@ impl WriteQueue {
             {
                 break;
             }
+
             let Some(unit) = self.waiting.pop_front() else { break };
             self.commands -= unit.commands.len();
             self.bytes -= unit.bytes;
+
+            // This races with `give_up`: a unit that was reported as expired is never proposed
+            // (Q1).
             let taken =
                 unit.stage.compare_exchange(WAITING, TAKEN, Ordering::AcqRel, Ordering::Acquire);
             if taken.is_ok() {

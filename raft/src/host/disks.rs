@@ -220,6 +220,7 @@ impl Disks {
         let disk = |id| if id == me { Some(space(own)) } else { report(id).map(&space) };
         let is_there = |id| id == me || reports.get(&id).is_some_and(Report::is_recent);
         let has_space = |id| is_there(id) && disk(id).is_some_and(|disk| !disk.is_short());
+
         match voters.iter().flatten().filter_map(|id| disk(*id)).find(|disk| disk.is_short()) {
             Some(DiskSpace { free_bytes, reserve_bytes })
                 if !majority::agrees(voters, has_space) =>

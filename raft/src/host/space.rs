@@ -88,6 +88,7 @@ impl Space {
         let floor_bytes = options.disk_floor_bytes;
         measured.disk.space = DiskSpace { free_bytes, reserve_bytes };
         measured.disk.floor_bytes = floor_bytes;
+
         Ok(Self {
             storage,
             data,
@@ -134,17 +135,20 @@ impl Space {
         let used_bytes = fullest_bytes(&usage);
         let mut measured = self.measured.lock();
         let was_full = self.map.admit(fullest_bytes(&measured.usage)).is_err();
+
         measured.disk.space.reserve_bytes = self.thresholds.reserve_for(usage.lease_end_bytes);
         let reserve_bytes = measured.disk.space.reserve_bytes;
         let counted = |state: &FileUsage| self.counted_free_pages(*state, usage.log, reserve_bytes);
         measured.disk.reusable_bytes =
             usage.states.iter().map(|(gid, state)| (*gid, counted(state))).collect();
+
         let map_limit = |(gid, histories): (&GroupId, &Vec<u64>)| {
             let spare_bytes = self.map.spare_bytes(usage.state_bytes(*gid)?);
             let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);
             Some((*gid, history_limit::limit(histories.clone(), budget_bytes)?))
         };
         measured.map_history_limits = histories.iter().filter_map(map_limit).collect();
+
         measured.replace_usage(usage, self.thresholds);
         measured.growth.rotate();
         // At the end of a shrink, the old file's pages are briefly neither reusable nor free.
@@ -153,6 +157,7 @@ impl Space {
         }
         measured.disk.delete_bytes = measured.delete_budgets(self.thresholds, histories);
         drop(measured);
+
         let map_bytes = self.map.map_bytes;
         match (was_full, self.map.admit(used_bytes).is_err()) {
             (false, true) => tracing::error!(used_bytes, map_bytes, "map nearly full"),

@@ -162,6 +162,7 @@ impl Identity {
         let identity: Self = serde_json::from_slice(&text).map_err(|error| {
             Fault::corrupt("read identity", &path, error.to_string()).advise(ADVICE)
         })?;
+
         if identity.format != identity.min_format() {
             let what = format!("format {} is not {}", identity.format, identity.min_format());
             return Err(Fault::corrupt("read identity", &path, what).into());

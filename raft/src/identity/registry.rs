@@ -92,6 +92,7 @@ impl Registry {
         if !me.is_some_and(|me| is_same_incarnation(me.incarnation, identity.incarnation)) {
             return Err("the invitation is for another incarnation of this node".to_owned());
         }
+
         match &identity.adopted {
             Some(old) if old.cluster_id == new.cluster_id && old.node_id == new.node_id => Ok(()),
             Some(old) => Err(format!("already a member of cluster {}", old.cluster_id)),
@@ -99,6 +100,7 @@ impl Registry {
                 let cluster = new.cluster_id;
                 identity.adopted = Some(new.clone());
                 CrashPoint::ClusterAdopting.reached();
+                // The id is on disk before any task or peer learns of it (I2).
                 self.replace(identity)?;
                 CrashPoint::ClusterAdopted.reached();
                 tracing::info!(%cluster, node_id = %new.node_id, "joined the cluster");

@@ -111,6 +111,7 @@ pub fn decide(
     if !members.is_empty() {
         return choose_cluster(me, &members);
     }
+
     if let Some(name) = initial_names.iter().find(|name| !addresses.contains_key(*name)) {
         return Next::Wait(format!(
             "waiting for a cluster to join: {name} is in cluster.initial_members, but is not a seed"
@@ -125,6 +126,8 @@ pub fn decide(
             addresses.len()
         ));
     }
+
+    // A seed that does not respond may belong to a cluster (F1).
     let silent: Vec<&str> = addresses
         .keys()
         .filter(|name| **name != me.name && !matches!(responses.get(*name), Some(Some(_))))
@@ -137,6 +140,7 @@ pub fn decide(
             silent.join(", ")
         ));
     }
+
     if let Some((name, _)) =
         responses.iter().find(|(_, hello)| hello.as_ref().is_none_or(|hello| hello.knows_member))
     {
@@ -146,6 +150,8 @@ pub fn decide(
              empty nodes"
         ));
     }
+
+    // Only one node may bootstrap, so all of them pick the first by name (F2).
     match initial.keys().next() {
         Some(first) if *first == me.name => {
             Next::Bootstrap(initial_members(me, &initial, responses))
@@ -184,6 +190,7 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
                 "waiting for {name} to invite this node into cluster {cluster}"
             ));
         }
+
         let same = members.iter().filter(|other| other.cluster == hello.cluster);
         let mut same: Vec<_> = same.copied().cloned().collect();
         if same.len() >= majority::of(members.len()) {
@@ -193,6 +200,7 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
             return Next::Join(same);
         }
     }
+
     let of =
         |hello: &&peer::HelloResponse| format!("{} to {}", hello.name, hex::encode(&hello.cluster));
     let clusters = members.iter().map(of).collect::<Vec<_>>().join(", ");
@@ -234,11 +242,14 @@ pub(crate) async fn search(node: &Node) {
         if adopted.borrow_and_update().is_some() {
             return;
         }
+
         let responses = node.greet_all().await;
         let next = next_step(node, &responses);
         let all_empty = matches!(next, Next::Bootstrap(_)) && !node.peers.knows_member();
+        // Members beyond the seeds get time to send a hello (F5).
         empty_since = empty_since.or(Some(Instant::now())).filter(|_| all_empty);
         let delay = node.options.founding_delay;
+
         let done = match next {
             Next::Bootstrap(members)
                 if empty_since.is_some_and(|since| since.elapsed() >= delay) =>
@@ -267,6 +278,7 @@ pub(crate) async fn search(node: &Node) {
             }
             Next::Wait(why) => Err(why),
         };
+
         if let Err(why) = done {
             node.waits_for(why);
             let _invited = tokio::time::timeout(SEARCH_INTERVAL, adopted.changed()).await;
@@ -282,6 +294,7 @@ async fn create_cluster(
     let cluster_id = ClusterId(node.world.entropy.id());
     let groups = node.options.groups;
     tracing::info!(%cluster_id, members = members.len(), groups, "bootstrapping a cluster");
+
     let me = members.iter().find(|(_, member)| member.name == node.options.name);
     let new = Adopted {
         cluster_id,
@@ -307,6 +320,7 @@ pub(super) async fn invite(adopted: &Adopted, id: NodeId, peer: &Peer) {
         groups: adopted.groups,
         restoring: named(adopted.topology().restoring),
     };
+
     let mut client = FoundingClient::new(peer.control.clone());
     let response = tokio::time::timeout(hello_timeout(peer), client.adopt(request)).await;
     match response {

@@ -203,12 +203,14 @@ async fn handle_response(
     if reachable.insert(id) {
         tracing::info!(peer = name, "{name} is reachable");
     }
+
     node.clock.record(id, hello.wall_ms);
     let disk = DiskReport::from_hello(&hello);
     if disk.is_none() {
         node.peers.upgrade.record();
     }
     node.space.disks.record(id, disk);
+
     if hello.state() == hello_response::State::Empty && adopted.initial_members().contains_key(&id)
     {
         bootstrap::invite(adopted, id, &peer).await;
@@ -234,6 +236,7 @@ pub(super) fn reason_to_wait(
     if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
         return Some("waiting for a majority of the voters to record this start".to_owned());
     }
+
     if confirmers().next().is_some() {
         return None;
     }
@@ -259,6 +262,7 @@ pub(super) fn wrong_cluster_error(
             others.entry(&hello.cluster).or_default().push(&hello.name);
         }
     }
+
     let (cluster, names) =
         others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
     Some(format!(

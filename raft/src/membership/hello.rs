@@ -69,6 +69,7 @@ impl Founding for MembershipService {
             return Err(Status::permission_denied("hello name does not match the certificate"));
         }
         let incarnation = read_incarnation(&caller.incarnation)?;
+
         let mut hello = hello_of(&node.registry.identity(), node.wall_ms());
         node.space.report().add_to(&mut hello);
         hello.shrinking = *node.shrinking_until.lock() > Some(tokio::time::Instant::now());
@@ -89,6 +90,7 @@ impl Founding for MembershipService {
         hello.running = node.running_processes();
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
+
         // Only members have a generation. Release 0.1.0 does not send its cluster id.
         let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
         let has_generation = caller.generation > 0 || caller.unraised_generation.is_some();
@@ -131,6 +133,7 @@ impl Founding for MembershipService {
             let why_not = format!("this node joins only cluster {cluster}, which removed it");
             return Ok(Response::new(peer::AdoptResponse { adopted: false, why_not }));
         }
+
         let adopted = bootstrap::read_adopt(request.into_inner())?;
         let done = node.registry.write(move |registry| registry.adopt(adopted)).await;
         let why_not = done.err().unwrap_or_default();
@@ -238,6 +241,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
         ..peer::HelloResponse::default()
     };
     hello.set_state(State::Empty);
+
     if let Some(adopted) = &identity.adopted {
         hello.set_state(if adopted.founded { State::Founded } else { State::Adopted });
         hello.cluster = Bytes::copy_from_slice(&adopted.cluster_id.0);
@@ -295,10 +299,12 @@ impl Node {
             etcd_stores: self.options.etcd_stores.clone(),
             wanted_ips: self.peers.wanted_ips(),
         };
+
         let mut client = FoundingClient::new(peer.control.clone());
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
         let hello = response.ok().and_then(Result::ok).map(Response::into_inner);
         let hello = hello.filter(|hello| hello.name == peer.name && !self.is_from_clone(hello));
+
         let accepted = hello.as_ref().filter(|hello| !hello.contested);
         let traffic = self.peers.traffic(&peer.name);
         if let Some(hello) = accepted {
@@ -316,6 +322,7 @@ impl Node {
         } else {
             traffic.failed_hellos.add();
         }
+
         peer.contact.responded(accepted);
         hello
     }

@@ -43,6 +43,7 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
     if hello.level == 0 {
         return Err(RequestError::UpgradePending { nodes: vec![hello.name.clone()] }.to_string());
     }
+
     let request = peer::JoinRequest {
         cluster: hello.cluster.clone(),
         incarnation: Bytes::copy_from_slice(&node.registry.generation().incarnation.0),
@@ -52,13 +53,16 @@ pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(),
     let response = tokio::time::timeout(2 * INTERNAL_CALL.timeout, client.join(request)).await;
     let response = response.map_err(|_| format!("{} does not respond", hello.name))?;
     let response = response.map_err(|status| status.message().to_owned())?.into_inner();
+
     let unreadable = || format!("the response from {} is malformed", hello.name);
     let (adopted, generations) = read(hello, &response).ok_or_else(unreadable)?;
+
     CrashPoint::NodeJoining.reached();
     let adopting = node.registry.write(move |registry| {
         // A new node has seen no generations yet, but must detect old copies of its peers (I6).
         generations.into_iter().try_for_each(|seen| registry.check_generation(seen).map(drop))?;
         registry.begin_join()?;
+        // This comes last, because a node that restarts as a member does not join again.
         registry.adopt(adopted)
     });
     adopting.await
@@ -95,15 +99,18 @@ pub(super) async fn admit(
     if requested != cluster.id.0 {
         return Err(format!("the request reached a node of cluster {}", cluster.id));
     }
+
     // Check for a quorum before proposing anything. Otherwise the entry could wait in the log, and
     // later retire the id of the very directory that is restored to regain the quorum.
     router.topology(&cluster, INTERNAL_CALL).await.map_err(no_majority)?;
+
     let id_in = |topology: &Topology| {
         topology.nodes.iter().find(|(_, node)| node.member.is_same(&member)).map(|(id, _)| *id)
     };
     if id_in(&cluster.topology()).is_none() {
         register(router, &cluster, &member).await?;
     }
+
     let topology = cluster.topology();
     let seen = router.node.registry.write(|registry| Ok(registry.generations())).await?;
     let seen = seen.into_iter().map(|Generation { incarnation, number, process }| {
@@ -120,11 +127,13 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     let node = &router.node;
     let topology = cluster.topology();
     let name = &member.name;
+
     let mut nodes = cluster.outdated(api::version::NODE_CHANGES);
     nodes.retain(|other| other != name);
     if !nodes.is_empty() {
         return Err(RequestError::UpgradePending { nodes }.to_string());
     }
+
     let known = topology.named(name);
     if let Some((id, old)) = known.filter(|(_, old)| old.state < State::Leaving) {
         let peer =
@@ -142,6 +151,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
             ));
         }
     }
+
     let change =
         TopologyChange::Register { member: member.clone(), replaces: known.map(|(id, _)| id) };
     if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
@@ -155,6 +165,8 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
         }
         return Err(format!("a cluster has at most {nodes_max} nodes; remove one first"));
     }
+
+    // Only a node that responds at its address, and with this directory, gets an id.
     let joiner = node.peers.unregistered(name, &member.peer);
     let hello = node.greet(&joiner).await;
     if hello.as_ref().is_some_and(|hello| hello.level < topology.cluster_version) {
@@ -168,6 +180,7 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
             member.peer
         ));
     }
+
     let actor = Actor {
         principal: format!("node:{name}"),
         address: member.peer.clone(),

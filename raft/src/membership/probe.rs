@@ -25,6 +25,7 @@ pub async fn cluster_state(node: &Node) -> ClusterState {
     if let Some(adopted) = &identity.adopted {
         return adopted.topology().restoring.map_or(ClusterState::Exists, ClusterState::Restoring);
     }
+
     let mut empty_since = None;
     loop {
         let responses = node.greet_all().await;

@@ -21,6 +21,7 @@ impl Node {
     pub async fn prepare_rejoin(&self) -> Result<(), String> {
         let reason = self.removed().await;
         tracing::info!("{reason}");
+
         let cluster = self.member.wait().await;
         let cluster_id = cluster.id;
         loop {
@@ -36,6 +37,7 @@ impl Node {
             ));
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
+
         self.registry.write(move |registry| registry.begin_rejoin(cluster_id)).await
     }
 }

@@ -41,6 +41,7 @@ impl ForeignNodes {
     pub(crate) fn record_claim(&self, name: &str, cluster: ClusterId, own_nodes: usize) {
         let mut claimants = self.claimants.lock();
         claimants.insert(name, cluster);
+
         let same_cluster = claimants.iter().filter(|(_, other)| *other == cluster);
         let names: Vec<_> = same_cluster.map(|(name, _)| name).collect();
         if names.len() > own_nodes {

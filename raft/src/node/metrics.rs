@@ -17,6 +17,7 @@ impl Node {
         // If two node ids share a name, the newer one wins.
         let peers: BTreeMap<_, _> = others.map(|node| (node.name.clone(), node)).collect();
         let members = peers.values().filter(|node| node.node_id != 0);
+
         Metrics {
             groups: cluster
                 .as_deref()
@@ -47,6 +48,7 @@ fn raft_metrics(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
     let metrics = group.handle.metrics();
     let leader = node.live_leader(cluster, group.gid);
     let committed = metrics.local_committed.map_or(0, |at| at.index);
+
     let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != cluster.me);
     let lags = others.map(|(id, matched)| {
         // Indexes start at 0, so a member without entries lags by `committed + 1`.
@@ -58,6 +60,7 @@ fn raft_metrics(node: &Node, cluster: &Cluster, group: &Group) -> RaftMetrics {
         (cluster.name(*id), lag)
     });
     let lags: BTreeMap<_, _> = lags.collect();
+
     RaftMetrics {
         has_leader: leader.is_some(),
         is_leader: leader == Some(cluster.me),

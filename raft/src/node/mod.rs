@@ -125,6 +125,7 @@ impl Node {
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
         let faults = Faults::new(&options, &world)?;
         let registry = Registry::new(data, identity, generations, faults.reporter());
+
         Ok(Arc::new(Self {
             clock: Arc::new(ClusterClock::new(Arc::clone(&world.clock))),
             machine: world.disk.boot_id()?,
@@ -189,6 +190,7 @@ impl Node {
         if let Some(reason) = self.foreign.stray_reason() {
             return Some(reason.to_owned());
         }
+
         let cluster = self.member.get()?;
         let topology = cluster.topology();
         let verb = match topology.state(cluster.me)? {
@@ -202,6 +204,7 @@ impl Node {
             State::Leaving => "is being removed",
             State::Removed => "was removed",
         };
+
         let next = if self.options.rejoin {
             "It deletes its data and joins again once it reaches a majority of every group"
         } else {
@@ -249,12 +252,14 @@ impl Node {
         let not_ready_reason = self.not_ready_reason();
         let has_cluster = self.groups.cluster().is_some() && not_ready_reason.is_none();
         let reason = not_ready_reason.unwrap_or_else(|| self.reason.borrow().clone());
+
         let behind = self.behind.lock();
         let groups = || behind.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lagging = (has_cluster && !behind.is_empty())
             .then(|| format!("groups {} have not caught up since the start", groups()));
         let draining = self.draining.load(Ordering::Relaxed).then(|| "stopping".to_owned());
         let failing = self.member.get().and_then(|cluster| cluster.view().standing.failing);
+
         vec![
             check("cluster", (!has_cluster).then_some(reason.clone())),
             check(Check::CAUGHT_UP, if has_cluster { lagging } else { Some(reason.clone()) }),
@@ -328,6 +333,7 @@ impl Node {
         if topology.version <= cluster.topology().version {
             return Ok(());
         }
+
         let new = Topology::clone(&topology);
         let keep = move |adopted: &mut Adopted| {
             adopted.topology.take_if(|old| old.version < new.version);
@@ -338,7 +344,9 @@ impl Node {
             .await
             .map_err(|_| Unavailable::Stopping)?;
         CrashPoint::TopologySaved.reached();
+
         cluster.update(|view| {
+            // A concurrent call may have published a newer one during the write.
             if topology.version > view.topology.version {
                 view.topology = topology;
             }

@@ -126,6 +126,7 @@ impl ReadScheduler {
         if let Some(slot) = self.queues(job).long.try_acquire(job.owner(), limit) {
             return job.execute(&self.threads, slot, i64::MAX, read).await;
         }
+
         // A slow client does not poll its request, which must not hold a slot for that long.
         let scheduler = Arc::clone(self);
         let queued = tokio::spawn(async move {
@@ -136,6 +137,7 @@ impl ReadScheduler {
                 let result = read(interrupt);
                 if interrupt.has_fired() { Err(read) } else { Ok(result) }
             };
+
             match job.execute(threads, slot, SHORT_BYTES, attempt).await? {
                 Ok(result) => Ok(result),
                 Err(read) if job.class == ReadClass::Changes => {

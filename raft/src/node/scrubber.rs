@@ -58,6 +58,7 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
 /// Verifies everything once. Returns `None` after a fault.
 async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
     let pause = pace(node.options.storage.scrub_window, steps(cluster, wal).await?);
+
     let mut pass = wal::scrub::Pass::default();
     while !pass.is_over() {
         sleep(pause).await;
@@ -66,6 +67,7 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
         node.scrubbed.lock().rows += read.ok()?;
         pass = next;
     }
+
     for gid in cluster.gids() {
         let mut pass = state::scrub::Pass::default();
         while !pass.is_over() {

@@ -51,8 +51,10 @@ fn measure(space: &Space, view: &View, wal: &wal::Wal) {
             usage.row_bytes.extend(row_bytes(&group.store).map(|bytes| (*gid, bytes)));
         }
     }
+
     // The limits on history need both from one moment. The supervisor acts on faults and the floor.
     let _checked_elsewhere = space.refresh();
+
     let mut histories = Histories::new();
     if space.may_limit_history(&usage) {
         for (gid, group) in &view.groups {

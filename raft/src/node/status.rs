@@ -26,6 +26,7 @@ impl Node {
         let DiskSpace { free_bytes, reserve_bytes } = self.space.metrics();
         let usage = self.space.usage();
         let log_bytes = usage.log.map(|log| log.used_bytes);
+
         // A node that waits for space knows its cluster only from its identity.
         let ids = self.member.get().map(|cluster| (cluster.id, cluster.me)).or_else(|| {
             self.registry.identity().adopted.map(|adopted| (adopted.cluster_id, adopted.node_id))
@@ -38,6 +39,7 @@ impl Node {
                 .map(|group| group_status(self, &usage, &cluster, group))
                 .collect()
         });
+
         Status {
             cluster_id: ids.map(|(cluster, _)| cluster.to_string()).unwrap_or_default(),
             node: self.options.name.clone(),
@@ -60,6 +62,7 @@ impl Node {
         diagnostics.stalls = self.stalls();
         diagnostics.repairs = self.faults.repairs.report(self.wall_ms());
         diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);
+
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
         for (id, member) in view.topology.members() {
@@ -71,12 +74,14 @@ impl Node {
                 diagnostics.controllers.insert(member.name.clone());
             }
         }
+
         let elections =
             view.groups.values().map(|group| (group.gid.0, group.leader_changes.recent()));
         diagnostics.recent_elections = elections.collect();
         let ready = view.groups.values().filter(|group| group.has_caught_up());
         let voters = ready.map(|group| (group.gid.0, view.voters(group.gid).to_vec()));
         diagnostics.voters = voters.filter(|(_, sets)| !sets.is_empty()).collect();
+
         for (gid, group) in &view.groups {
             if !group.has_second_copy()
                 && api::majority::ids(view.voters(*gid)).iter().eq([&cluster.me])
@@ -87,6 +92,7 @@ impl Node {
                 diagnostics.waiting_for_space.insert(gid.0);
             }
         }
+
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }
@@ -137,6 +143,7 @@ fn group_status(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) ->
         GroupId::META => 0,
         gid => cluster.meta().map_or(0, |view| view.shards_of(gid).len()),
     };
+
     let replicas = metrics.membership_config.nodes().map(|(id, member)| {
         let matched = metrics.replication.as_ref().and_then(|all| all.get(id).copied().flatten());
         let here = *id == cluster.me;
@@ -156,6 +163,7 @@ fn group_status(node: &Node, usage: &Usage, cluster: &Cluster, group: &Group) ->
             },
         }
     });
+
     GroupStatus {
         gid: group.gid.0,
         leader: leader.map(|id| cluster.name(id)),

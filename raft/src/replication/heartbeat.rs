@@ -27,12 +27,14 @@ where
     let Some(request) = requests.next().await else { return Ok(Box::pin(stream::empty())) };
     let message = message::append(link.route(), &request);
     let peer = link.peer()?;
+
     // The stream is reused only after a success. The follower's openraft closes it after an error
     // response, and a stream that timed out may be stuck.
     let exchange = link.heartbeats.take().filter(Exchange::is_open).unwrap_or_else(|| {
         let mut client = ReplicationClient::new(peer.control.clone());
         Exchange::new(|heartbeats| async move { client.heartbeat(heartbeats).await })
     });
+
     let response = exchange.call(message);
     let response = tokio::time::timeout(ttl, response).await.map_err(unreachable)?;
     let result =

@@ -86,16 +86,17 @@ where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
     let requests = while_leading(finishing_reads(requests), link.still_leads());
-    // The meta group's commit index is never held back, because clients of moving shards wait until
-    // every node has it.
     let Network { commit_demand, pacing, cluster, log, .. } = &link.network;
     let to = link.to;
+    // The meta group's commit index is never held back, because clients of moving shards wait until
+    // every node has it.
     let requests = if link.route().group == GroupId::META.0 {
         requests.left_stream()
     } else {
         let requests = holding_commits(requests, commit_demand.clone(), to);
         paced(requests, Arc::clone(pacing), commit_demand.clone(), to).right_stream()
     };
+
     let peer = link.peer()?;
     hung_log_error(link).map_or(Ok(()), Err)?;
     // Allow for connection setup.
@@ -103,6 +104,7 @@ where
     let mut client = ReplicationClient::new(peer.bulk.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+
     let route = link.route();
     let messages = requests.map(move |request| {
         if !request.entries.is_empty() {
@@ -110,6 +112,7 @@ where
         }
         message::append(route.clone(), &request)
     });
+
     let opened = tokio::time::timeout(ttl, client.append(messages)).await;
     let responses = opened.map_err(unreachable)?.map_err(unreachable)?.into_inner();
     let responses = responses.take_until(async {
@@ -117,6 +120,7 @@ where
             tokio::time::sleep(HUNG_MAX / 2).await;
         }
     });
+
     let results = responses.map(move |response| match response {
         Ok(response) => {
             if response.awaits_commit {
@@ -285,6 +289,7 @@ async fn open(
     let Some(first) = messages.message().await? else { return Ok(Box::pin(stream::empty())) };
     let group = groups.group_of(first.route.as_ref(), name)?;
     let cluster = groups.cluster().ok_or_else(|| Status::unavailable("the node is stopping"))?;
+
     let route = first.route.clone();
     let messages = stream::once(async { Ok(first) }).chain(messages);
     // Every message carries its route. A message with a different route ends the stream, and so
@@ -293,17 +298,20 @@ async fn open(
         Ok(message) if message.route == route => message::read_append(message).ok(),
         Ok(_) | Err(_) => None,
     });
+
     // The stream also ends when the group is closed.
     let gid = group.gid;
     let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
     let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
     let whole = while_space_lasts(requests.take_while(taken).filter_map(ready), &group);
+
     let full = Arc::downgrade(&group);
     let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
     let results = group.handle.append(admitted(whole, admit));
     let results = results.inspect(move |_| {
         let _released = permits.try_recv();
     });
+
     let results = results.map(move |result| match result {
         Ok(result)
             if kind == Kind::Heartbeats
@@ -318,6 +326,7 @@ async fn open(
         }
         Err(fatal) => Err(Status::unavailable(fatal.to_string())),
     });
+
     let no_space = move || {
         let has_rejected = kind == Kind::Entries && full.upgrade()?.lacks_space();
         has_rejected.then(|| Status::resource_exhausted("this node's disk is full"))

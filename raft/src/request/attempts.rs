@@ -124,6 +124,7 @@ impl Attempts {
             }
             None => (ids.next(), RequestClass::Internal, None),
         };
+
         let started = Instant::now();
         Self {
             id,
@@ -219,6 +220,7 @@ impl Attempts {
                 false
             }
         };
+
         if InjectedBug::RetryWithoutId.is_active() && self.ambiguous {
             self.id = RequestId(self.id.0.map(|byte| byte.wrapping_add(1)));
         }
@@ -258,6 +260,7 @@ impl Attempts {
         if self.left() <= RETRY_PAUSE {
             return Err(self.give_up(group, RequestError::ShardMoving { shard }));
         }
+
         let is_frozen = maps.borrow().sharding.is_undecided(shard);
         let pause = if is_frozen {
             Duration::from_millis(Random.random_range(FROZEN_PAUSE_MS))
@@ -265,6 +268,7 @@ impl Attempts {
             RETRY_PAUSE.min(self.started.elapsed() / 32)
         };
         let pause = pause.min(self.left() / 2);
+
         let has_changed = |map: &MetaView| {
             map.owner(shard) != Some(group) || map.sharding.is_undecided(shard) != is_frozen
         };
@@ -329,11 +333,13 @@ pub(super) async fn attempt(
     attempts: &mut Attempts,
 ) -> Result<AttemptResult, RequestError> {
     attempts.in_time(group.gid(), wall_ms)?;
+
     // A command without an issue time is too old for every replica. It only fetches the group's
     // time, and never runs.
     let may_run = issued_at_ms != UNKNOWN_MS && attempts.alias.is_none();
     let origin = if attempts.tenant == Tenant::Operator { Origin::Operator } else { Origin::Here };
     let result = group.writer().write(vec![command], origin, attempts.left()).await;
+
     let result = match result {
         Ok(results) => results.into_iter().next(),
         Err(Unavailable::Stopping | Unavailable::NotReady { .. }) if group.is_outdated() => {
@@ -354,6 +360,7 @@ pub(super) async fn attempt(
             return Ok(AttemptResult::Again);
         }
     };
+
     match result {
         Some(CommandResult::Executed { outcome, replay }) => {
             Ok(AttemptResult::Executed { outcome, replay })
@@ -372,6 +379,7 @@ pub(super) async fn attempt(
                     return Ok(AttemptResult::New);
                 }
             }
+
             if matches!(rejection, ApplyError::Overloaded) {
                 attempts.last = Some(Unavailable::Busy { group: group.gid() });
             }

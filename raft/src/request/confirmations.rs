@@ -65,8 +65,10 @@ impl Confirmations {
         let vote = message::vote(&mine);
         let call =
             async |member| self.call(member, vote).await.is_ok_and(|response| response.follows);
+
         let membership = handle.effective_membership().await?;
         self.streams.lock().retain(|id, _| membership.get_node(id).is_some());
+
         if InjectedBug::LearnerCounted.is_active() {
             let others = membership.nodes().filter(|(id, _)| **id != self.cluster.me);
             let responses: FuturesUnordered<_> = others.map(|(id, _)| call(*id)).collect();
@@ -74,6 +76,7 @@ impl Confirmations {
             let agreed = responses.filter(|agrees| ready(*agrees)).take(needed).count().await;
             return (agreed == needed).then_some(mine.leader_id);
         }
+
         self.quorum
             .agrees(self.cluster.me, membership.get_joint_config(), call)
             .await

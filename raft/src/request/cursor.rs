@@ -69,6 +69,7 @@ fn parse(encoded: Bytes, expected: u64) -> Result<Place, Malformed> {
     if hash != expected {
         return unknown("scan", hash);
     }
+
     let version = match reader.u8("place")? {
         WHOLE => None,
         CUT => Some(reader.u64("row version")?),
@@ -89,6 +90,7 @@ fn scan_hash(collection: CollectionId, range: &Range) -> u64 {
         put_bytes(encoded, bounds.end.as_deref().unwrap_or_default());
         put_bytes(encoded, &bounds.prefix);
     };
+
     match range {
         Range::Values(values) => bounds(&mut encoded, 0, values),
         Range::Keys(keys) => bounds(&mut encoded, 1, keys),

@@ -46,6 +46,7 @@ pub async fn propose(
     let mut client = RequestClient::new(channel.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+
     let timeout = deadline.saturating_duration_since(Instant::now());
     let request = peer::ProposeRequest {
         route: Some(cluster.route(group, leader)),
@@ -54,6 +55,7 @@ pub async fn propose(
     };
     let call = client.propose(request);
     let response = attempt(group, leader, leadership, timeout, call).await?;
+
     match response.result {
         Some(peer::propose_response::Result::Answers(encoded)) => {
             match CommandResults::decode(encoded) {
@@ -101,9 +103,11 @@ pub(crate) async fn join_round(
         route: Some(cluster.route(group, leader)),
         timeout_ms: millis(timeout),
     };
+
     let Ok(response) = client.read_index(request).await else { return Err(no_leader) };
     let response = response.into_inner();
     let entry = response.entry.as_ref().map(decode_log_id);
+
     match response.result {
         Some(peer::read_index_response::Result::Index(index)) => {
             Ok(entry.map_or(ReadIndex { index, leader: None }, Into::into))

@@ -79,6 +79,7 @@ pub async fn send(
     } else {
         Some(Box::pin(node.reads.admit(job)).await?)
     };
+
     match cluster.access(gid)? {
         Access::Local(group) => serve(node, group, query, freshness, job).await,
         Access::Remote(remote) => {
@@ -123,9 +124,11 @@ async fn serve(
         }
         Ok(())
     };
+
     // A replica that closes or stalls leaves the request to another one.
     let gone = Unavailable::NoLeader { group: gid };
     waiting.await.map_err(|error| if group.is_out_of_service() { gone.clone() } else { error })?;
+
     let is_short = is_short(&query);
     let may_be_short = may_be_short(&query.read);
     let run = move |interrupt: Option<&Interrupt>| {
@@ -198,10 +201,12 @@ async fn forward(
         stale: freshness != Freshness::Linearizable,
         after_index: if let Freshness::After(index) = freshness { Some(index) } else { None },
     };
+
     let mut client = LookupClient::new(cluster.peer(to).ok_or_else(no_leader)?.read.clone())
         .max_decoding_message_size(REPLY_BYTES_MAX);
     let response = tokio::time::timeout(timeout, client.query(reply_limit::request(request))).await;
     let response = response.ok().and_then(reply_limit::reply).unwrap_or_default();
+
     match response.result {
         Some(Wire::Reply(reply)) => {
             let mut reply = Reply::from_bytes(reply).map_err(|_| no_leader())?;
@@ -235,6 +240,7 @@ impl Lookup for LookupService {
         if group.gid == GroupId::META || !group.has_caught_up() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
+
         let limit = ReplyLimit::from_request(&request);
         let peer::LookupRequest { timeout_ms, query, stale, after_index, tenant, .. } =
             request.into_inner();
@@ -245,6 +251,7 @@ impl Lookup for LookupService {
             (true, None) => Freshness::Stale,
             (true, Some(index)) => Freshness::After(index.min(u64::MAX - 1)),
         };
+
         let deadline = Instant::now() + super::timeout(timeout_ms);
         let job = job_of(&query, group.gid, deadline, tenant.into());
         let account = Account::new(&self.0.options.memory.responses, REPLY_COPIES);
@@ -254,9 +261,11 @@ impl Lookup for LookupService {
             serve(&self.0, Arc::clone(&group), query.clone(), freshness, job)
         };
         let served = account.read(super::timeout(timeout_ms), attempt, memory_bytes).await.ok();
+
         // A read that has found rows lacked memory or time, and not a leader.
         let has_found_rows = attempts > 1 || account.prepaid_bytes() > 0;
         let served = served.filter(|served| served.is_ok() || !has_found_rows);
+
         let times_ms = match &served {
             Some(Ok(Ok(Reply { found: ReadOutput::Changes { events, .. }, .. }))) => {
                 events.iter().map(|event| event.time_ms).collect()

@@ -81,6 +81,7 @@ impl request_server::Request for RequestService {
         if let Some(route) = route {
             group.commit_demand.record(NodeId(route.from), self.0.peers.round_trips().cluster);
         }
+
         let timeout = timeout(timeout_ms);
         let (result, entry) = match group.reader.read_index(true, timeout).await {
             Ok(read) => (Outcome::Index(read.index), read.entry()),

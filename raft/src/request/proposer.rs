@@ -94,13 +94,17 @@ impl Propose for Proposer {
                 if commands.is_empty() {
                     return Box::pin(async { Ok(rejected.merge(Vec::new())) });
                 }
+
                 if let Err(error) = self.admit(&commands) {
                     return Box::pin(async { Err(error) });
                 }
+
                 let shared = Arc::clone(&self.group);
                 self.unless_at_fault(Box::pin(async move {
                     let no_space = shared.admit_costs(&mut commands).await;
                     let results = append(&shared, commands).await?;
+                    // Rejections are merged in reverse order, because each has its places in the
+                    // batch that it was removed from.
                     Ok(rejected.merge(no_space.merge(results)))
                 }))
             }
@@ -169,10 +173,12 @@ impl Confirm for Proposer {
                             .map(Into::into)
                             .ok_or_else(no_leader);
                     }
+
                     let confirmed = async {
                         let confirmed = timeout(limit, confirmations.confirm(&handle)).await;
                         confirmed.ok().flatten().ok_or_else(no_leader)
                     };
+                    // These run concurrently, so they may see different terms (R5).
                     let named = handle.read_index(group);
                     let (named, confirmed) = tokio::try_join!(named, confirmed)?;
                     ReadIndex::if_confirmed(named, confirmed).ok_or_else(no_leader)

@@ -99,6 +99,7 @@ impl Query {
         } else {
             group.wait_applied(group.reader.read_index(false, timeout).await?, deadline).await?;
         }
+
         let read = if matches!(self.rows, Rows::One { .. }) {
             self.run(&group, None)
         } else {
@@ -139,6 +140,7 @@ impl Query {
                 })
             }
         };
+
         peer::ReadRequest {
             route: Some(route),
             timeout_ms,
@@ -175,6 +177,7 @@ impl Query {
                     .collect(),
             },
         };
+
         Some(Self {
             collection: CollectionId(message.collection),
             stale: message.stale,
@@ -210,6 +213,7 @@ pub(crate) fn encode_reply(reply: Result<Reply, Unavailable>) -> peer::ReadRespo
         shard: shard.0.into(),
         epoch: epoch.0,
     };
+
     let result = match reply {
         Ok(Ok(part)) => Outcome::Found(read_response::Part {
             rows: part.rows.into_iter().map(row).collect(),
@@ -236,6 +240,7 @@ pub(crate) fn decode_reply(message: peer::ReadResponse) -> Option<Result<Reply, 
         Row { key, value, version, ttl_ms, lineage }
     };
     let served = |served: read_response::Served| Some((shard(served.shard)?, Epoch(served.epoch)));
+
     Some(match message.result? {
         Outcome::Found(part) => Ok(Ok(ScanPart {
             rows: part.rows.into_iter().map(row).collect(),

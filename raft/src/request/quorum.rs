@@ -54,9 +54,11 @@ impl Quorum {
         };
         let enough =
             |agreed: &[NodeId]| majority::agrees(voters, |id| id == leader || agreed.contains(&id));
+
         let mut followers = majority::ids(voters);
         followers.remove(&leader);
         let (first, mut others) = self.0.lock().choose(followers, enough);
+
         let mut responses: FuturesUnordered<_> = first.into_iter().map(&query).collect();
         let mut agreed = Vec::new();
         let mut late = pin!(sleep(LATE));
@@ -76,6 +78,7 @@ impl Quorum {
                 responses.extend(others.drain(..).map(&query));
             }
         }
+
         if others.is_empty() {
             self.0.lock().rank(&agreed);
         }

@@ -56,6 +56,7 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     cluster.update(|view| {
         view.remotes.insert(gid, Arc::clone(&remote));
     });
+
     let sources = |view: &View| match view.serving(gid) {
         Some(_) => BTreeSet::new(),
         None => view.holders(gid),
@@ -73,6 +74,7 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
             () = listen => {}
         }
     }
+
     cluster.update(|view| {
         view.remotes.remove(&gid);
     });
@@ -152,6 +154,7 @@ impl Remote {
         let leader = self.leadership.borrow().leader;
         let left = || deadline.saturating_duration_since(Instant::now());
         let no_leader = Unavailable::NoLeader { group };
+
         if stale {
             let mut voters: Vec<_> = cluster.view().holders(group).into_iter().collect();
             voters.sort_by_cached_key(|id| (!cluster.is_reachable(*id), Some(*id) != leader));
@@ -163,6 +166,7 @@ impl Remote {
             }
             return Err(no_leader);
         }
+
         cluster.view().standing.check_remote(group)?;
         let (Some(leader), mut leadership) = (leader, self.leadership.clone()) else {
             return Err(no_leader);

@@ -199,6 +199,7 @@ impl Router {
                 let fresh = Box::pin(self.fresh_meta_view(cluster, attempts)).await;
                 map = fresh.map_err(|failure| attempts.give_up(GroupId::META, failure))?;
             }
+
             match map.owner(shard).map(|owner| cluster.access(owner)) {
                 Some(Ok(group)) => return Ok(Some(Owner { group, shard })),
                 Some(Err(error)) => attempts.handle_error(GroupId::META, error)?,
@@ -245,12 +246,14 @@ impl Router {
             let Some(target) = target else { return Ok(Found { row: None, route: None }) };
             let place = self.place(cluster, target.shard(&get.key), stale, attempts).await?;
             let Some(place) = place else { return Ok(Found { row: None, route: None }) };
+
             let rows = Rows::One { shard: place.shard, key: get.key.clone() };
             let query = Query { collection: target.id, stale, rows, tenant: attempts.tenant };
             if !self.prepare(&place.group, stale, attempts.clone()).await? {
                 attempts.pause(&place.group).await?;
                 continue;
             }
+
             let reply = match &place.group {
                 Access::Local(group) => {
                     query.run(group, None).map_err(|fault| self.node.fault(&fault))?
@@ -259,6 +262,7 @@ impl Router {
                     Box::pin(remote.try_read(cluster, &query, attempts)).await?
                 }
             };
+
             match reply {
                 // Only the log deletes a row, and the leader's time decides whether it is due.
                 Some(Ok(part))

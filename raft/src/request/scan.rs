@@ -57,6 +57,7 @@ impl Router {
             };
             Query { collection, stale, rows, tenant }
         };
+
         let mut parts = Vec::new();
         let mut missing = ShardSet::ALL;
         loop {
@@ -66,6 +67,7 @@ impl Router {
             }
             // A shard without a group has no rows.
             missing = missing.iter().filter(|shard| map.owner(*shard).is_some()).collect();
+
             let owners = map.owners().into_iter().filter(|(_, owned)| owned.overlaps(missing));
             let queries: Vec<_> =
                 owners.map(|(gid, owned)| (gid, query(owned & missing))).collect();
@@ -74,14 +76,17 @@ impl Router {
             else {
                 return Ok(None);
             };
+
             let served: ShardSet =
                 read.iter().flat_map(|part| &part.served).map(|(shard, _)| *shard).collect();
             missing = missing - served;
             parts.extend(read);
+
             let Some(shard) = missing.iter().next() else { break };
             let owner = map.owner(shard).unwrap_or_default();
             attempts.wait_for_shard(cluster.watch_meta()?, owner, shard).await?;
         }
+
         let page = merge(parts, collection, scan);
         if begin.is_certain(&page) { Ok(Some(page)) } else { Err(RequestError::BadCursor) }
     }
@@ -113,6 +118,7 @@ impl Router {
     ) -> Result<Begin, RequestError> {
         let Some(text) = &scan.cursor else { return Ok(Begin::default()) };
         let place = cursor::read(text, collection, &scan.range).ok_or(RequestError::BadCursor)?;
+
         let mut now = None;
         if place.version.is_some() {
             let get = Get {
@@ -141,6 +147,7 @@ impl Router {
                 .map(|(gid, query)| Ok((cluster.access(*gid)?, query.clone())))
                 .collect();
             let Ok::<Vec<_>, Unavailable>(groups) = groups else { return Ok(None) };
+
             let is_indexed = || is_indexed(&groups).map_err(|fault| self.node.fault(&fault));
             // Avoid read rounds until the local index is complete, because indexing yields to them.
             let read = if saw_unindexed && !is_indexed()? {
@@ -148,6 +155,7 @@ impl Router {
             } else {
                 self.read_all(cluster, &groups, attempts).await
             };
+
             match read.map(|replies| replies.into_iter().collect::<Result<Vec<_>, _>>()) {
                 Ok(Ok(parts)) => return Ok(Some(parts)),
                 Ok(Err(ReadError::Unindexed)) => saw_unindexed = true,
@@ -166,6 +174,7 @@ impl Router {
                 }
                 Err(failure) => return Err(failure),
             }
+
             let pause = attempts.pause(&cluster.access(GroupId::META)?).await;
             pause.map_err(|_late| RequestError::Indexing)?;
         }
@@ -181,6 +190,7 @@ impl Router {
         let preparing =
             groups.iter().map(|(group, query)| self.prepare(group, query.stale, attempts.clone()));
         let prepared = try_join_all(preparing).await?;
+
         let mut here = Vec::new();
         let mut there = Vec::new();
         for ((group, query), is_prepared) in groups.iter().zip(prepared) {
@@ -192,10 +202,12 @@ impl Router {
                 }
             }
         }
+
         let group = GroupId::META;
         let is_operator = attempts.tenant == Tenant::Operator;
         let scans = if is_operator { &*self.node.admin_scans } else { &self.node.scans };
         let _permit = scans.try_acquire().map_err(|_| Unavailable::Busy { group })?;
+
         let mut replies = try_join_all(there).await?;
         let Some((_, first)) = here.first() else { return Ok(replies) };
         let reading = self.node.reads.run(first.job(group, attempts.deadline), move |interrupt| {
@@ -274,10 +286,12 @@ fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
     let mut bytes = 0;
     let mut sources: Vec<_> =
         parts.into_iter().map(|part| (part.rows.into_iter().peekable(), part.more)).collect();
+
     loop {
         if sources.iter_mut().any(|(rows, more)| *more && rows.peek().is_none()) {
             break;
         }
+
         let next = sources
             .iter_mut()
             .filter_map(|(rows, _)| {
@@ -286,10 +300,12 @@ fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
             })
             .min_by(|(one, _), (other, _)| one.cmp(other));
         let Some((_, rows)) = next else { return page };
+
         let listed = page.rows.last().and_then(|last| scan.projection.common_prefix(&last.key));
         if rows.next_if(|row| listed.is_some_and(|prefix| row.key.starts_with(prefix))).is_some() {
             continue;
         }
+
         let full =
             page.rows.len() >= scan.limit || (!page.rows.is_empty() && bytes >= RANGE_BYTES_MAX);
         if full {
@@ -303,6 +319,7 @@ fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
             page.rows.push(row);
         }
     }
+
     page.cursor = page.rows.last().map(|row| cursor::write(collection, &scan.range, row));
     page
 }

@@ -66,6 +66,7 @@ impl snapshot_server::Snapshot for SnapshotService {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
         let _permit = lock_incoming(&group)?;
         let offer = request.into_inner();
+
         let path = match offer.file.as_str() {
             "" => incoming_copy(&group).await?.path(),
             name => group.store.incoming(name).map_err(invalid)?,
@@ -73,6 +74,7 @@ impl snapshot_server::Snapshot for SnapshotService {
         let have_bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
         // A file longer than the offered one cannot be a prefix of it.
         let have_bytes = if have_bytes > offer.bytes { 0 } else { have_bytes };
+
         // Filling the disk would hold up the replicas of all other groups too.
         let needed_bytes = (offer.bytes - have_bytes).saturating_add(offer.raw_bytes);
         if !group.admit_snapshot(needed_bytes) {
@@ -94,6 +96,7 @@ impl snapshot_server::Snapshot for SnapshotService {
         let header = first.ok_or(Status::invalid_argument("transfer has no header"))?;
         let group = self.0.group_of(header.route.as_ref(), &name)?;
         let vote = message::read_vote(header.vote).map_err(|bad| reject(&bad))?;
+
         let permit = lock_incoming(&group)?;
         let arrived = run_detached(permit, async move {
             arrive(&group, vote, header, messages).await.inspect_err(|status| {
@@ -244,15 +247,18 @@ pub async fn receive(
         file.set_len(0).map_err(io_error)?;
         have = 0;
     }
+
     let mut pieces = SyncPacer::default();
     while have < bytes {
         let next = tokio::time::timeout(STALL_MAX, messages.next()).await;
         let next = next.map_err(|_| Status::deadline_exceeded("transfer stalled"))?;
         let chunk = next.ok_or(Status::aborted("transfer ended early"))??;
+
         let end = chunk.offset.checked_add(chunk.data.len() as u64);
         let end = end.filter(|end| *end <= bytes && chunk.offset <= have && !chunk.data.is_empty());
         let misplaced = || Status::invalid_argument("chunk does not continue the transfer");
         let end = end.ok_or_else(misplaced)?;
+
         // A retry may overlap the bytes that are already here. They should be identical, and the
         // hash check fails if they are not.
         let is_piece = pieces.add(chunk.data.len());
@@ -267,6 +273,7 @@ pub async fn receive(
         CrashPoint::ChunkReceived.reached();
         have = have.max(end);
     }
+
     let path = path.to_owned();
     on_disk(&file, move |file| Ok(sync_or_remove(file, &path)?)).await.map_err(io_error)?;
     CrashPoint::SnapshotReceived.reached();

@@ -79,6 +79,7 @@ pub async fn rebuild(
     let _lock = DirectoryLock::take(&options.data).map_err(StartError::from)?;
     let identity = Identity::load(&options.data, &options.name).map_err(StartError::from)?;
     let adopted = identity.and_then(|identity| identity.adopted).ok_or(RebuildError::NoCluster)?;
+
     let topology = adopted.topology();
     let last = topology.last_group().0;
     if group.0 > last {
@@ -87,10 +88,12 @@ pub async fn rebuild(
     if !topology.replica(group, adopted.node_id).is_some_and(|replica| replica.phase.is_member()) {
         return Err(RebuildError::NoReplica { group });
     }
+
     let at_least = if adopted.has_log() { purged(&options.data, group)? } else { 0 };
     let peers = Peers::new(transport, &options.name, options.seeds.clone());
     let cluster = Cluster::new(&adopted, Arc::new(peers));
     let folder = options.data.join(STATE_FOLDER).join(group.to_string());
+
     let mut errors = Vec::new();
     let view = cluster.view();
     for (id, peer) in view.peers.iter().filter(|(id, _)| view.holders(group).contains(id)) {
@@ -128,6 +131,7 @@ async fn download(
     if header.file.contains('/') {
         return Err(Status::invalid_argument("the snapshot's name is a path"));
     }
+
     let incoming = folder.join("incoming");
     std::fs::create_dir_all(&incoming).map_err(io_error)?;
     let path = incoming.join(&header.file);
@@ -135,6 +139,7 @@ async fn download(
         .map_err(|fault: Fault| Status::unavailable(fault.to_string()))?;
     let received = Received(path);
     snapshot::receive(&received.0, header.bytes, messages).await?;
+
     let file = SnapshotFile::open(&received.0);
     let file = file.map_err(|bad| Status::invalid_argument(bad.to_string()))?;
     let last = file.header().last_index().unwrap_or_default();

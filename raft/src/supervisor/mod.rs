@@ -103,6 +103,7 @@ impl Node {
         let cluster = Arc::clone(cluster);
         let mut views = cluster.subscribe();
         views.mark_changed();
+
         self.spawn(async move {
             let mut running = Vec::new();
             while views.changed().await.is_ok() {
@@ -123,10 +124,12 @@ impl Node {
     async fn run(self: Arc<Self>, on_open: OnOpen) {
         floor::wait_to_open(&self).await;
         bootstrap::search(&self).await;
+
         let adopted = self.registry.adopted().await;
         let cluster = Cluster::new(&adopted, Arc::clone(&self.peers));
         let cluster = Arc::new(cluster.with_registry(Arc::clone(&self.registry)));
         let _once = self.member.set(Arc::clone(&cluster));
+
         let (may_start, mut known) = watch::channel(false);
         let serve = async {
             known.wait_for(|known| *known).await.expect("the sender outlives this future");
@@ -139,6 +142,7 @@ impl Node {
             on_open(&cluster, adopted.clone());
             std::future::pending().await
         };
+
         let greet = gossip::run(&self, &cluster, &adopted, &may_start);
         (self.world.on_fatal)(tokio::select! {
             biased;
@@ -176,12 +180,14 @@ impl Node {
             let adopted = adopted.clone();
             async move { first_membership::campaign(&group, &cluster, &adopted).await }
         });
+
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {
             let failover =
                 failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat);
             tokio::join!(biased; failover, probes::run(&cluster, &peer));
         });
+
         let node = || Arc::clone(self);
         let cluster = || Arc::clone(cluster);
         self.spawn(node().follow(cluster(), meta.clone()));

@@ -156,6 +156,7 @@ impl Node {
         let queue_bytes = self.options.memory.log_queue_bytes;
         let options =
             wal::Options { map_bytes, queue_bytes, must_exist, ..wal::Options::default() };
+
         let replication = data.join(LOG_FOLDER);
         let disk = Arc::clone(&self.world.disk);
         let on_fault = self.faults.reporter();
@@ -168,6 +169,7 @@ impl Node {
         })
         .await?;
         self.world.disk.log_opened(&wal);
+
         let registry = Arc::clone(&self.registry);
         // From here on a missing log means that it was lost (I3).
         let recorded = blocking(move || registry.update(|adopted| adopted.started = true)).await;

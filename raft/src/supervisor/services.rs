@@ -35,6 +35,7 @@ pub(super) fn add_to(routes: Routes, router: Arc<Router>) -> Routes {
     let snapshot = SnapshotServer::new(SnapshotService(groups()))
         .max_decoding_message_size(4 * CHUNK_BYTES)
         .max_encoding_message_size(4 * CHUNK_BYTES);
+
     routes
         .add_service(CampaignServer::new(CampaignService(groups())))
         .add_service(replication)

@@ -99,6 +99,7 @@ impl Shrinker {
         let disk = self.node.space.metrics();
         let limits = self.node.options.storage.disk_limits();
         let spare_bytes = limits.spare_bytes_for_shrink(disk.free_bytes);
+
         let now = Instant::now();
         let mut files: Vec<_> = usage.log.into_iter().map(|log| (DataFile::Log, log)).collect();
         files.extend(usage.states.into_iter().map(|(gid, state)| (DataFile::State(gid), state)));
@@ -119,6 +120,7 @@ impl Shrinker {
         if !self.take_turn().await {
             return Duration::ZERO;
         }
+
         // The next check must not see a measurement from before the shrink.
         let mut pause = POLL_INTERVAL;
         for (file, FileUsage { file_bytes, used_bytes }) in files {
@@ -127,6 +129,7 @@ impl Shrinker {
                 DataFile::Log => "the log".to_owned(),
                 DataFile::State(gid) => format!("the state of group {gid}"),
             };
+
             tracing::info!(file_bytes, used_bytes, "shrinking {name}");
             match self.shrink(file).await {
                 Ok(()) => tracing::info!(ms = started.elapsed().as_millis(), "shrank {name}"),
@@ -135,6 +138,7 @@ impl Shrinker {
                     pause = BACKOFF;
                 }
             }
+
             self.node.space.copy_bytes.store(0, Ordering::Relaxed);
             self.not_before.insert(file, Instant::now() + PAUSE_TIMES * started.elapsed());
         }

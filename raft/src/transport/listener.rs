@@ -54,6 +54,7 @@ pub async fn serve(
 ) {
     let (sender, connections) = mpsc::channel::<io::Result<PeerStream>>(HANDSHAKES_MAX);
     tokio::spawn(accept(transport, (sender, peers), stop.clone()));
+
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -66,6 +67,7 @@ pub async fn serve(
             ReceiverStream::new(connections),
             stop.clone().cancelled_owned(),
         );
+
     // A leader keeps its stream open for as long as it leads, so a graceful shutdown without a
     // timeout might never finish.
     let overdue = async {
@@ -103,6 +105,7 @@ async fn accept(
                 return;
             }
         };
+
         let connections = connections.clone();
         let peers = Arc::clone(&peers);
         let log = Arc::clone(&log);

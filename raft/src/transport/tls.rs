@@ -149,6 +149,7 @@ impl TlsTransport {
                 }
             }
         };
+
         let result = tokio::select! {
             biased;
             result = self.dial_listed(dial) => result,
@@ -169,6 +170,7 @@ impl TlsTransport {
             if dial.resolved.get().is_some_and(|resolved| resolved.contains(&socket)) {
                 continue;
             }
+
             let Ok(Ok(tcp)) = timeout(FALLBACK_TIMEOUT, TcpStream::connect(socket)).await else {
                 continue;
             };
@@ -193,6 +195,7 @@ impl TlsTransport {
         let tls = self.tls.get();
         let server = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         let mut stream = TlsConnector::from(Arc::clone(&tls.dial)).connect(server, tcp).await?;
+
         let (_, session) = stream.get_ref();
         if tls.is_shared {
             shared::check_node(leaf(session)?, name, address).map_err(shared_rejection)?;
@@ -205,6 +208,8 @@ impl TlsTransport {
             let text = format!("the remote end is {actual}; check the addresses in peer.seeds");
             return Err(rejection(text));
         }
+
+        // The IP is recorded only now that the node's name is verified.
         if let Some(known) = &self.known_ips {
             known.record_seen(name, remote.ip());
         }
@@ -335,6 +340,7 @@ fn certified_name(session: &CommonState) -> io::Result<Option<String>> {
         shared::check_role(leaf).map_err(shared_rejection)?;
         return Ok(None);
     }
+
     let subject = subject(leaf).map_err(|error| {
         rejection(format!("its {error}: a node certificate needs the node name as CN, and OU=node"))
     })?;

@@ -36,12 +36,14 @@ impl Router {
     pub async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
+
         // LMDB in an older release fails on a bound that is longer than its keys.
         if let Range::Keys(Bounds { start, end, prefix }) = &scan.range
             && end.iter().chain([start, prefix]).any(|key| key.len() > KEY_BYTES_MAX_V3)
         {
             self.require_version(cluster, version::LONG_KEYS, attempts.left()).await?;
         }
+
         let name = &scan.collection;
         // An empty page would pass for the end of a list that has begun.
         let has_begun = scan.cursor.is_some() || scan.revision.is_some();
@@ -54,6 +56,7 @@ impl Router {
             let Some(target) = target else {
                 return if has_begun { Err(RequestError::Dropped) } else { Ok(Page::default()) };
             };
+
             let page = match (&scan.range, target.layout(), scan.revision) {
                 (Range::Keys(bounds), Layout::Ordered, _) => {
                     Box::pin(self.ordered_page(cluster, target, (&scan, bounds), attempts)).await?
@@ -70,6 +73,7 @@ impl Router {
                     self.page(cluster, target.id, &scan, attempts).await?
                 }
             };
+
             if let Some(page) = page {
                 return Ok(page);
             }
@@ -87,6 +91,7 @@ impl Router {
         if outcome.verdict == Verdict::NotFound {
             return Ok(Ack { replay });
         }
+
         // From here on, the drop continues whatever happens to this request.
         let dropping = outcome.collection;
         let unknown = || Unavailable::Unknown { group: GroupId::META, waited: started.elapsed() };
@@ -95,6 +100,7 @@ impl Router {
         // This node may not have seen the drop begin yet.
         let meta = &cluster.access(GroupId::META)?;
         self.linearize(meta, &mut attempts).await.map_err(|_| unknown())?;
+
         let meta = cluster.group(GroupId::META).map_err(|_| unknown())?;
         let mut views = meta.store.meta().ok_or_else(unknown)?;
         let gone = views.wait_for(|view| !view.is_collection_dropping(dropping));

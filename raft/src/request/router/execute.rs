@@ -85,6 +85,8 @@ impl Router {
         loop {
             let Destination { owner, collection, is_probe } =
                 proposal.route(self, cluster, attempts).await?;
+
+            // Retries keep the issue time, unless an attempt asks for a new one (U5).
             let issued = if is_probe {
                 UNKNOWN_MS
             } else {
@@ -92,9 +94,13 @@ impl Router {
                     attempts.issue_time(owner.group.time().now_ms(), self.node.wall_ms())
                 })
             };
+
+            // The clock is read after the issue time was chosen, in case the node was paused in
+            // between (U4).
             let wall_ms = self.node.wall_ms();
             let header = header(attempts, issued, fingerprint, owner.shard, collection);
             let command = proposal.encode(cluster, header, attempts);
+
             match attempt(&owner.group, command, (issued, wall_ms), attempts).await? {
                 AttemptResult::Executed { outcome, replay } => {
                     return Ok(Executed { outcome, replay, route: owner.route(cluster) });
@@ -127,6 +133,7 @@ impl Router {
                 }
                 AttemptResult::Dropping => {}
             }
+
             attempts.pause(&owner.group).await?;
         }
     }

@@ -37,10 +37,12 @@ impl Router {
             }
             range = scan.projection.after(range, &last_key);
         }
+
         let limit = u32::try_from(scan.limit).unwrap_or(u32::MAX);
         let read = RangeRead { range, revision, limit, keys_only: scan.projection.keys_only };
         let read = (read, scan.projection.delimiter.clone());
         let page = self.read_page(cluster, target, read, scan.consistency, attempts).await?;
+
         Ok(page.map(|(rows, more, revision)| {
             let last = rows.last().filter(|_| more);
             let cursor = last.map(|row| write_cursor(target.id, revision, &row.key));

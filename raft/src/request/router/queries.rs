@@ -56,12 +56,14 @@ impl Router {
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
         self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
+
         loop {
             let mut target = self.collection(cluster, name, consistency, attempts).await?;
             if target.is_some_and(|target| read(target.layout()).is_none()) {
                 target = self.existing(cluster, name, attempts).await?;
             }
             let Some(target) = target else { return Ok(None) };
+
             let read = read(target.layout()).ok_or_else(|| target.needs_ordered())?;
             match self
                 .gather(cluster, (target, target.shards()), &read, consistency, attempts)
@@ -103,6 +105,7 @@ impl Router {
         let mut freshness = if is_stale { Freshness::Stale } else { Freshness::Linearizable };
         let has_revisions = target.layout() == Layout::Ordered && target.id != CollectionId::NONE;
         let mut replies = Vec::new();
+
         loop {
             let mut map = cluster.meta()?;
             if !is_stale && missing.iter().any(|shard| map.owner(shard).is_none()) {
@@ -110,6 +113,7 @@ impl Router {
             }
             let owners = map.owners_of(missing);
             missing = owners.values().fold(ShardSet::default(), |all, shards| all | *shards);
+
             let Attempts { deadline, tenant, .. } = *attempts;
             let send = |(&gid, &shards): (&GroupId, &ShardSet)| {
                 let query = Query { collection: target.id, shards, read: read.clone() };
@@ -125,6 +129,7 @@ impl Router {
                     join_all(lookups).await
                 }
             };
+
             for (gid, result) in results {
                 match result {
                     Ok(Ok(Reply { revision: 0, .. }))
@@ -146,6 +151,7 @@ impl Router {
                     Err(error) => failed = attempts.handle_error(gid, error).map(|()| Some(gid))?,
                 }
             }
+
             let Some(shard) = missing.iter().next() else { return Ok(Ok(replies)) };
             if is_unopened {
                 // A revision that is reported must be stored, so the first reader stores it.

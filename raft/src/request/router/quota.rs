@@ -89,17 +89,20 @@ impl Router {
     ) -> Result<(), RequestError> {
         let Some(max_bytes) = target.quota_bytes else { return Ok(()) };
         let meter = self.quotas.meter(target.id);
+
         let arrived = Instant::now();
         let is_outdated = || meter.reading.lock().is_outdated(max_bytes, arrived);
         if is_outdated() {
             let update = async {
                 let _measuring = meter.measuring.lock().await;
+                // Another request may have measured while this one waited for the lock.
                 if is_outdated() {
                     self.measure(target, &meter).await;
                 }
             };
             let _late = timeout(time_left / 2, update).await;
         }
+
         let mut reading = meter.reading.lock();
         let usage = reading.usage(max_bytes);
         if usage.exceeded {

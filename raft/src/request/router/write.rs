@@ -213,13 +213,16 @@ impl Proposal for Submission<'_> {
             _ => self.collection(router, cluster, attempts).await?,
         };
         self.target = Some(target);
+
         if let Action::Write { ordered, .. } = &mut self.action {
             // A missing collection must not get a history.
             *ordered = target.layout() == Layout::Ordered && target.id != CollectionId::NONE;
         }
+
         if self.admission != Admission::Granted && !self.is_probe(target) {
             self.admit(router, cluster, target, attempts).await?;
         }
+
         let is_probe = self.is_probe(target) || self.admission == Admission::Probing;
         let owner = router.place(cluster, target.shard(self.action.key()), false, attempts).await?;
         let owner = owner.ok_or_else(|| attempts.give_up(GroupId::META, RequestError::NoGroups))?;
@@ -314,6 +317,7 @@ impl<'a> Submission<'a> {
         let layout = || {
             if needs_ordered { Layout::Ordered } else { router.node.default_layout(cluster, name) }
         };
+
         let found = match (Target::find(&*cluster.meta()?, name), self.action.creates()) {
             (Some(target), _) if !needs_ordered || target.layout() == Layout::Ordered => {
                 Some(target)
@@ -328,6 +332,7 @@ impl<'a> Submission<'a> {
             // This node's view may be old (U1).
             _ => Box::pin(router.existing(cluster, name, attempts)).await?,
         };
+
         match (found, self.action.creates(), &self.action) {
             (Some(target), ..) if needs_ordered => target.ordered(),
             (Some(target), ..) => Ok(target),
@@ -357,6 +362,7 @@ impl<'a> Submission<'a> {
         if layout == Layout::Ordered {
             router.require_version(cluster, COORDINATION, attempts.left()).await?;
         }
+
         // The inner request has an id of its own, because creating a collection is idempotent.
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
         let name = self.name;
@@ -370,6 +376,7 @@ impl<'a> Submission<'a> {
                 router.meta_write(cluster, call, create).await?
             }
         };
+
         match created.verdict {
             Verdict::TooLarge => Err(RequestError::TOO_MANY_COLLECTIONS),
             Verdict::Done => {
