@@ -77,6 +77,7 @@ pub async fn serve(
 ) -> Infallible {
     let relay = Arc::new(Relay::new(tls));
     relay.nodes.set(&nodes.borrow_and_update());
+
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -85,6 +86,7 @@ pub async fn serve(
                 continue;
             }
         };
+
         match accepted {
             Ok((stream, _)) => {
                 tokio::spawn(serve_proxy(stream, Arc::clone(&relay)));

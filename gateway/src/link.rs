@@ -176,6 +176,7 @@ impl NodeLink {
                 Err(mut error) => Err(error.take_message()),
             }
         });
+
         match sent.await {
             Ok(Ok(attempt)) => attempt,
             Ok(Err(Some(request))) => {
@@ -218,10 +219,12 @@ impl NodeLink {
         if let Err(error) = self.tls.reload_if_changed() {
             warn!(%error, "cannot load the new certificates; keeping the old ones");
         }
+
         let name = ServerName::try_from(self.node.name.clone()).map_err(io::Error::other)?;
         let tcp = TcpStream::connect(&self.node.address).await?;
         tcp.set_nodelay(true)?;
         let stream = TlsConnector::from(self.tls.get()).connect(name, tcp).await?;
+
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -232,6 +235,7 @@ impl NodeLink {
         let handshake = http.handshake(TokioIo::new(stream)).await;
         let (connection, driver) = handshake.map_err(io::Error::other)?;
         let ended = tokio::spawn(async { drop(driver.await) });
+
         let stream = Stream::open(connection.clone(), self.budget.clone()).await.ok();
         Ok((Session { connection, stream }, ended))
     }

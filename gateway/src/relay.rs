@@ -86,6 +86,7 @@ impl Relay {
         let mut last = Err(error::UNREACHABLE);
         let mut losses = 0;
         let mut unrouted = 0;
+
         while pending.can_be_sent() {
             let attempt = match self.nodes.from(index) {
                 Some((found, link)) => {
@@ -94,6 +95,7 @@ impl Relay {
                 }
                 None => Attempt::Unsent,
             };
+
             match attempt {
                 // During an upgrade, another node may have the route.
                 Attempt::Response(response) if lacks_route(&response) && pending.is_new_route() => {
@@ -130,10 +132,12 @@ impl Relay {
                 }
                 Attempt::TimedOut => return Err(error::TIMED_OUT),
             }
+
             let timeout = if losses > 0 { RETRY_TIMEOUT } else { UNREACHABLE_TIMEOUT };
             if losses == LOSSES_MAX || start.elapsed() > timeout {
                 break;
             }
+
             attempts += 1;
             if attempts >= self.nodes.count() {
                 attempts = 0;

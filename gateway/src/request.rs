@@ -75,6 +75,7 @@ impl PendingRequest {
             Ok(Err(_)) => return Err(error::INCOMPLETE_BODY),
             Err(_) => return Err(error::SLOW_BODY),
         };
+
         let mut headers = head.headers;
         headers.remove(PROXY_HOST);
         if (is_etcd || headers.contains_key(ORIGIN))
@@ -86,6 +87,8 @@ impl PendingRequest {
         for hop_header in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING] {
             headers.remove(hop_header);
         }
+
+        // The id is assigned once, so every attempt carries the same one (H7).
         headers.insert(PROXY_REQUEST, request_id());
         headers.remove(PROXY_REPEAT);
         Ok(Self { method: head.method, uri: node_uri(head.uri), headers, body })
@@ -106,6 +109,7 @@ impl PendingRequest {
             Some(method) => matches!(method, "Txn" | "Count"),
             None => path.starts_with(kv::PACKAGE_PATH),
         };
+
         is_dialect
             || is_new_call
             || path.split('/').nth(1) == Some("console")
@@ -210,11 +214,13 @@ impl PendingBody {
         if length.lower() > bytes_max {
             return Ok(Self::Streamed(Some(Body::new(body))));
         }
+
         let mut reservation = Reservation::default();
         if length.exact().is_some_and(|bytes| budget.grow(&mut reservation, bytes)) {
             let bytes = body.collect().await?.to_bytes();
             return Ok(Self::Buffered(Bytes::from_owner(Buffer { bytes, reservation })));
         }
+
         let mut begun: Buffer = Buffer::default();
         while let Some(frame) = body.frame().await.transpose()? {
             let Ok(data) = frame.into_data() else { continue };

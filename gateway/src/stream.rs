@@ -57,15 +57,18 @@ impl Stream {
             let mut connection = connection.clone();
             async move { connection.send_request(request).await }
         });
+
         let (outbox, requests) = mpsc::channel(REQUESTS_WAITING);
         let mut requests = tonic::Request::new(ReceiverStream::new(requests));
         let headers = requests.metadata_mut().as_mut();
         headers.insert(PROXY_REQUEST, HeaderValue::from_static(MANY));
+
         let node = NodeClient::with_origin(send, Uri::from_static("https://node"));
         // Nodes limit the size of their responses, and the memory budget limits it here.
         let mut node = node.max_decoding_message_size(usize::MAX);
         let responses = node.relay(requests).await?;
         let takes_calls = responses.metadata().as_ref().contains_key(TAKES_CALLS);
+
         let open = Arc::new(InFlight::default());
         tokio::spawn(read(responses.into_inner(), Arc::clone(&open), budget));
         Ok(Self { outbox, open, takes_calls })
@@ -150,6 +153,7 @@ async fn read(mut responses: Streaming<Chunk>, open: Arc<InFlight>, budget: Memo
         if partial.add(&chunk, &budget).is_none() {
             break;
         }
+
         if chunk.more {
             begun.insert(chunk.number, partial);
         } else {
