@@ -201,9 +201,9 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
         }
     }
 
-    let of =
+    let describe =
         |hello: &&peer::HelloResponse| format!("{} to {}", hello.name, hex::encode(&hello.cluster));
-    let clusters = members.iter().map(of).collect::<Vec<_>>().join(", ");
+    let clusters = members.iter().map(describe).collect::<Vec<_>>().join(", ");
     Next::Wait(format!(
         "the other nodes belong to different clusters ({clusters}); correct peer.seeds"
     ))

@@ -168,9 +168,8 @@ impl Remote {
         }
 
         cluster.view().standing.check_remote(group)?;
-        let (Some(leader), mut leadership) = (leader, self.leadership.clone()) else {
-            return Err(no_leader);
-        };
+        let Some(leader) = leader else { return Err(no_leader) };
+        let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;
             reply = send(leader, left()) => reply,

@@ -174,7 +174,9 @@ impl Node {
     }
 
     fn start_group_tasks(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted) {
-        let (Some(opened), Ok(meta)) = (self.opened.get(), cluster.watch_meta()) else { return };
+        let Some(opened) = self.opened.get() else { return };
+        let Ok(meta) = cluster.watch_meta() else { return };
+
         self.spawn(Arc::clone(self).follow_remotes(Arc::clone(cluster)));
         self.spawn_each(cluster, View::open_groups, move |_, cluster, group| {
             let adopted = adopted.clone();
