@@ -234,7 +234,9 @@ impl NodeLink {
             .keep_alive_while_idle(true);
         let handshake = http.handshake(TokioIo::new(stream)).await;
         let (connection, driver) = handshake.map_err(io::Error::other)?;
-        let ended = tokio::spawn(async { drop(driver.await) });
+        let ended = tokio::spawn(async {
+            let _ended = driver.await;
+        });
 
         let stream = Stream::open(connection.clone(), self.budget.clone()).await.ok();
         Ok((Session { connection, stream }, ended))
