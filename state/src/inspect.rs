@@ -140,6 +140,7 @@ fn describe(view: &View, depth: Depth, file_bytes: u64) -> Result<EnvironmentRep
     let position = system::read_position(tables, txn)?;
     let group = origin.as_ref().map(|origin| origin.group);
     let stats = table_reports(tables, txn)?;
+
     let meta = match group {
         Some(GroupId::META) => Machine::load(GroupId::META, tables, txn)?.meta,
         Some(_) | None => None,
@@ -149,6 +150,7 @@ fn describe(view: &View, depth: Depth, file_bytes: u64) -> Result<EnvironmentRep
         Depth::Summary => None,
     };
     let counts = counts::by_collection(tables, txn, ShardSet::ALL).ok();
+
     Ok(EnvironmentReport {
         cluster: origin.map(|origin| origin.cluster),
         group,

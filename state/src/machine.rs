@@ -98,12 +98,14 @@ impl Machine {
             Fault::internal("apply log entry", tables.path(), format!("entry {index}: {error}"))
         };
         let (stamp_ms, content) = payload.decode().map_err(malformed)?;
+
         let now_ms = self.time.advance(&tables, txn, stamp_ms.max(content.earliest_ms()))?;
         self.dedup.begin(&tables, txn, now_ms, index)?;
         if payload.keeps_ids() {
             self.dedup.stop_evicting(&tables, txn, index)?;
         }
         rows.is_metered = payload.is_metered();
+
         let mut results = Vec::new();
         match content {
             Content::Commands(commands) => {
@@ -150,6 +152,7 @@ impl Machine {
                 indexing::step(rows, txn, collection, rows_max)?;
             }
         }
+
         self.dedup.finish(&tables, txn, rows.limits.dedup_bytes)?;
         Ok(CommandResults(results))
     }

@@ -66,6 +66,7 @@ impl BackupExport {
             part.rows.retain(|row| row.place().is_some_and(|(_, id, _)| self.includes(id)));
             return Ok(Some(part));
         }
+
         let Some(shard) = self.unfinished.pop_front() else { return Ok(None) };
         let shards: ShardSet = [shard].into_iter().collect();
         let mut end = view.end(shards)?;

@@ -85,6 +85,9 @@ impl Batch {
         if !shard.is_served() && !InjectedBug::OwnerUnchecked.is_active() {
             return rejected(ApplyError::NotOwner { epoch: shard.epoch });
         }
+
+        // Deduplication precedes the remaining checks: a retry of a command that has run must get
+        // its outcome, even if the collection was fenced since.
         let dropping = header.collection.kind() != Some(RowKind::User)
             || rows.fences.get(txn, header.collection)?.is_some();
         let is_lease = matches!(action, Action::Lease(_));
@@ -98,11 +101,13 @@ impl Batch {
             // The router counts on an attempt without an issue time having no effect.
             return rejected(ApplyError::Stale { group_time_ms: self.now_ms });
         }
+
         let partition = (header.shard, header.collection);
         let reader = PartitionReader { rows, txn, partition, interrupt: None };
         if !self.work.admit(reader, action)? {
             return rejected(ApplyError::Overloaded);
         }
+
         rows.recorder = (shard.state == Ownership::Sending)
             .then(|| ChangeRecorder::new(MoveId(shard.last_migration), self.place));
         let now_ms = shard.time_offset.to_shard_time(self.now_ms);

@@ -164,6 +164,7 @@ impl View {
                 (Tally::for_lease(LeaseSize { rows: lease.rows, bytes: lease.bytes }), false)
             }
         };
+
         Ok(Some(DeleteCost { bytes: self.bytes_of(&tally)?, is_divisible }))
     }
 

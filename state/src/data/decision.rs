@@ -49,6 +49,7 @@ pub(crate) fn decide(operation: &Operation, present: Option<&Row<'_>>) -> Decisi
     if operation.key().len() > KEY_BYTES_MAX {
         return keep(Verdict::TooLarge);
     }
+
     match operation {
         Operation::Put { condition, .. } | Operation::Delete { condition, .. }
             if !condition.holds(present.map(|row| (row.version, row.value))) =>

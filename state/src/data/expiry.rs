@@ -31,6 +31,7 @@ impl Mutation<'_, '_> {
         let past = past.map(|past_ms| numbered(past_ms, b""));
         let due = reader.range(RowKind::Expiry, b"", past.as_deref())?.take(budget.rows());
         let due = due.map(|found| Ok(reader.split_number(found?.0)?.1.to_vec()));
+
         for key in due.collect::<Result<Vec<_>, Fault>>()? {
             if budget.rows() == 0 {
                 break;
@@ -60,6 +61,7 @@ impl Mutation<'_, '_> {
         if reader.split_number(earliest)?.0 > now_ms {
             return Ok(true);
         }
+
         let keys: BTreeSet<_> = keys.into_iter().collect();
         let mut bytes = 0;
         for key in keys {

@@ -51,6 +51,7 @@ impl View {
         let side =
             self.side(id)?.filter(|side| matches!(side.stage, Stage::Sending | Stage::Frozen));
         let Some(side) = side else { return Ok(None) };
+
         let next = Cursor { parts: cursor.parts.saturating_add(1), ..cursor.clone() };
         let part = Part { next, time_ms: self.now_ms(), ..Part::default() };
         let mut builder = PartBuilder::new(part, side.shards, bytes_max);
@@ -61,6 +62,7 @@ impl View {
         } else {
             self.requests_behind(id, &builder.part.next)?
         };
+
         let is_last = side.stage == Stage::Frozen && behind == Some(0);
         let end = is_last.then(|| self.end(side.shards)).transpose()?;
         Ok(Some(Export { part: Part { end, ..builder.part }, behind }))
@@ -75,6 +77,7 @@ impl View {
             if last[..] >= past[..] {
                 continue;
             }
+
             let after = (&last[..]).max(&first[..]);
             for found in self.range(&(Bound::Excluded(after), Bound::Excluded(&past[..])))? {
                 let (row_key, stored) = found.or_fault("export rows", self.path())?;
@@ -90,6 +93,7 @@ impl View {
                 }
             }
         }
+
         builder.part.next.row = Bytes::from_static(PAST_ROWS);
         Ok(true)
     }
@@ -117,12 +121,14 @@ impl View {
         let after = [&prefix, &builder.part.next.change[..]].concat();
         let changes =
             self.tables.meta.range(&self.txn, &(Bound::Excluded(&after[..]), Bound::Unbounded));
+
         for change in changes.or_fault("export changes", path)? {
             let (key, value) = change.or_fault("export changes", path)?;
             let Some(place) = key.strip_prefix(&prefix[..]) else { break };
             let body = seal::open(key, value).and_then(<[u8]>::split_first_chunk);
             let (index, (version, row_key)) =
                 place.first_chunk().zip(body).ok_or_else(|| seal::broken(key, path))?;
+
             if builder.is_full() {
                 return Ok(self.applied_index()?.saturating_sub(u64::from_be_bytes(*index)) + 1);
             }

@@ -211,6 +211,7 @@ impl Mutation<'_, '_> {
         let mut doomed = Vec::new();
         let mut trimmed = self.metadata.map_or(u64::MAX, |metadata| metadata.trimmed);
         let through = if self.is_ordered() { through.min(self.revision() - 1) } else { through };
+
         for found in reader.range(RowKind::Change, b"", None)? {
             let (change_key, row) = found?;
             let ChangeKey { version, key, .. } = reader.split_change_key(change_key)?;
@@ -219,12 +220,14 @@ impl Mutation<'_, '_> {
             if budget.rows() == 0 || !(version <= trimmed || is_old) {
                 break;
             }
+
             trimmed = trimmed.max(version);
             let undo_key = undo_key(key, version);
             let undo = reader.get(RowKind::Undo, &undo_key)?;
             budget.spend(undo.map_or(0, |undo| undo.value.len() as u64));
             doomed.push((change_key.to_vec(), undo_key));
         }
+
         for (change_key, undo_key) in doomed {
             self.set_system(RowKind::Change, &change_key, None)?;
             self.set_system(RowKind::Undo, &undo_key, None)?;

@@ -46,16 +46,19 @@ pub(super) fn part(
         }
     }
     rows.import(txn, &wanted)?;
+
     if !part.requests.iter().all(|(header, _)| shards.contains(header.shard)) {
         return Ok(Stage::Failed);
     }
     if !InjectedBug::RequestsLeftBehind.is_active() {
         dedup.import(&rows.tables, txn, &part.requests)?;
     }
+
     let Some(end) = &part.end else { return Ok(Stage::Receiving) };
     if !adds_up(rows, txn, shards, end)? {
         return Ok(Stage::Failed);
     }
+
     for (shard, sequence) in &end.sequences {
         rows.raise_sequence(txn, *shard, *sequence)?;
         let offset = TimeOffset::between(end.time_ms(*shard).unwrap_or(now_ms), now_ms);

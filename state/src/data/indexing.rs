@@ -27,6 +27,7 @@ pub(crate) fn step(
     }
     let indexed = rows.indexed.get(txn, collection)?.clone().unwrap_or(Indexed::NONE);
     let Indexed::UpTo(mut last) = indexed else { return Ok(()) };
+
     let mut shard = key::split(&last).map_or(0, |(shard, ..)| shard.0);
     let mut left = rows_max as usize;
     while left > 0 && shard < SHARDS {
@@ -44,6 +45,7 @@ pub(crate) fn step(
             }
         }
     }
+
     // If a step ends exactly on the last row, the next step detects that the index is complete.
     let indexed = if left > 0 { Indexed::All } else { Indexed::UpTo(last) };
     *rows.indexed.get(txn, collection)? = Some(indexed);

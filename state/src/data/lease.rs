@@ -90,6 +90,7 @@ impl Mutation<'_, '_> {
             }
         };
         let Some(lease) = lease else { return Ok(Outcome::bare(Verdict::NoSuchLease, id.get())) };
+
         let ttl_ms = lease.ttl_ms;
         let remaining_ms = match op {
             LeaseOp::Grant { .. } | LeaseOp::Renew(_) => ttl_ms,
@@ -99,6 +100,7 @@ impl Mutation<'_, '_> {
             }
             LeaseOp::Revoke(_) | LeaseOp::RevokeWithin { .. } => 0,
         };
+
         self.set_remaining(id, lease, remaining_ms)?;
         Ok(Outcome {
             verdict: Verdict::Done,
@@ -137,6 +139,7 @@ impl Mutation<'_, '_> {
                 let value = is_added.then_some(&[][..]);
                 self.set_system(RowKind::LeaseKey, &numbered(id.get(), key), value)?;
             }
+
             // A lease that is being revoked is deleted before its rows.
             let Some(mut lease) = self.reader().lease(id)? else { continue };
             if is_added {

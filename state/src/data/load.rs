@@ -85,6 +85,8 @@ impl Mutation<'_, '_> {
                 return Ok(Outcome::bare(verdict, row.lease().map_or(0, LeaseId::get)));
             }
         }
+
+        // There is no rollback, so no row is stored until all have passed.
         for row in rows {
             self.insert(row)?;
             self.add_work(super::work::work(1, row.bytes() as u64));

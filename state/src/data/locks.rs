@@ -54,6 +54,7 @@ impl PartitionReader<'_> {
         let prefix = Bytes::from([name, b"/"].concat());
         let delimiter = Delimiter::below(&prefix, Bytes::from_static(b"/"));
         let projection = Projection { keys_only: true, delimiter };
+
         let mut first = BTreeMap::new();
         let mut contenders = 0;
         self.visit_delimited(KeyRange::prefix(prefix), &projection, None, |key, row| {
@@ -67,6 +68,7 @@ impl PartitionReader<'_> {
             }
             true
         })?;
+
         let Some((_, holder)) = first.pop_first() else { return Ok(None) };
         Ok(Some(Lock {
             name: Bytes::copy_from_slice(name),

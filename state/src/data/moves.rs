@@ -85,6 +85,7 @@ pub(crate) fn step(
     now_ms: u64,
 ) -> Result<Verdict, Fault> {
     use Ownership::{Absent, Arriving, Frozen, Leaving, Sending, Serving};
+
     let known = Side::read(&rows.tables, txn, id)?;
     let stage = known.as_ref().map(|side| side.stage);
     let (shards, mut cursor) = match (known, step) {
@@ -97,6 +98,8 @@ pub(crate) fn step(
         }
         (None, _) => return Ok(Verdict::Mismatch),
     };
+
+    // A step may arrive twice or late, so the stage decides whether it is valid.
     let (stage, state) = match (stage, step) {
         (None, MoveOp::Send(_)) => (Some(Stage::Sending), Some(Sending)),
         (None, MoveOp::Receive(_)) => (Some(Stage::Receiving), Some(Arriving)),
@@ -125,6 +128,7 @@ pub(crate) fn step(
         }
         _ => return Ok(Verdict::Mismatch),
     };
+
     if let Some(state) = state {
         let epoch = match step {
             MoveOp::Activate(epoch) | MoveOp::Release(epoch) => *epoch,
@@ -136,6 +140,7 @@ pub(crate) fn step(
                 (state, shard.epoch.max(epoch), id.0);
         }
     }
+
     Side::write(&rows.tables, txn, id, stage.map(|stage| Side { stage, shards, cursor }).as_ref())?;
     Ok(if stage == Some(Stage::Failed) { Verdict::Conflict } else { Verdict::Done })
 }
@@ -178,6 +183,7 @@ fn clear(
 ) -> Result<bool, Fault> {
     left -=
         delete_changes(&rows.tables, txn, id, left).or_fault("clear move", rows.tables.path())?;
+
     for number in shards.iter() {
         let mut shard = rows.shards.get(txn, number)?.unwrap_or_default();
         // After an abort, the source may have started another move of this shard.

@@ -194,6 +194,7 @@ impl<'a, 't> Mutation<'a, 't> {
             let what = format!("K2: version {} is not below {version}", slot.version());
             return Err(self.reader().corrupt(&what));
         }
+
         let new = match edit {
             Edit::Put(NewRow { value, expiry_ms, lease }) => {
                 let lineage = self.is_ordered().then(|| Lineage {
@@ -206,11 +207,14 @@ impl<'a, 't> Mutation<'a, 't> {
             }
             Edit::Delete(_) => None,
         };
+
+        // History comes first, because the undo row copies the row that `set` replaces.
         if self.metadata.is_some() {
             let change = ChangeRecord::new(self.now_ms, edit.kind(), new);
             self.record(slot, &change, (version, operation))?;
         }
         self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
+
         if self.is_ordered() && slot.old.is_some() != new.is_some() {
             let event = if new.is_some() { KeyEvent::Created } else { KeyEvent::Deleted };
             let bytes_max = self.rows.limits.journal_bytes;
@@ -222,6 +226,7 @@ impl<'a, 't> Mutation<'a, 't> {
                 bytes_max,
             );
         }
+
         let after = new.map(|row| row.attributes).unwrap_or_default();
         if before.expiry_ms != after.expiry_ms {
             if let Some(expiry_ms) = before.expiry_ms {
@@ -231,6 +236,7 @@ impl<'a, 't> Mutation<'a, 't> {
                 self.insert_system(RowKind::Expiry, &numbered(expiry_ms, key), &[])?;
             }
         }
+
         if before.lease().is_some() || after.lease().is_some() {
             let bound = new.and_then(|row| Some((after.lease()?, row.counted_bytes(key))));
             self.rebind(key, before.lease().map(|lease| (lease, slot.bytes())), bound)?;

@@ -45,6 +45,7 @@ impl View {
         if self.fence(*collection)?.is_some() {
             return Err(QueryError::Dropping.into());
         }
+
         // An ordered collection has only this one shard.
         let reader = self.reader((first, *collection));
         let metadata =
@@ -52,6 +53,7 @@ impl View {
         if metadata.is_some_and(|metadata| metadata.loading) {
             return Err(QueryError::Loading.into());
         }
+
         let now_ms = &|| self.shard_now_ms(first);
         let found = match read {
             Read::Stats => {
@@ -99,6 +101,7 @@ impl View {
                 self.changes(&request, &served)??
             }
         };
+
         // Reading the position decodes the membership too, which costs more than a short read.
         let applied = match read {
             Read::Txn { .. } => None,

@@ -24,6 +24,7 @@ pub(crate) fn step(
 ) -> Result<(), Fault> {
     let unswept = rows.fences.get(txn, collection)?.filter(|fence| !fence.swept);
     let Some(fence) = unswept else { return Ok(()) };
+
     let mut left = rows_max as usize;
     // Earlier entries of this transaction may have assigned shards.
     rows.shards.write_back(txn)?;
@@ -42,6 +43,7 @@ pub(crate) fn step(
             left -= swept;
         }
     }
+
     *rows.indexed.get(txn, collection)? = None;
     *rows.fences.get(txn, collection)? = Some(Fence { swept: true, ..fence });
     Ok(())

@@ -78,6 +78,8 @@ impl Mutation<'_, '_> {
         {
             return Ok(Outcome::bare(Verdict::TooLarge, 0));
         }
+
+        // There is no rollback, so every check precedes the first of its changes (TXN-1).
         let mut planner = Planner::new(self.reader(), self.now_ms);
         let planned = planner.plan(txn).and_then(|()| planner.check_pushed_keys());
         let Planner { branches, edits, rows, bytes, .. } = planner;
@@ -87,6 +89,7 @@ impl Mutation<'_, '_> {
             Err(Stop::Rejected(verdict, number)) => return Ok(Outcome::bare(verdict, number)),
             Err(Stop::Fault(fault)) => return Err(fault),
         }
+
         for (change, operation) in edits {
             match change {
                 Change::Create(key, edit) => self.create_key(&key, &edit, operation)?,
@@ -125,6 +128,7 @@ impl<'t> Planner<'t> {
             succeeded = succeeded && self.holds(compare)?;
         }
         self.branches.push(succeeded);
+
         for op in txn.branch(succeeded) {
             match op {
                 TxnOp::Txn(nested) => {
@@ -203,6 +207,7 @@ impl<'t> Planner<'t> {
                 }
                 _ => return Err(Stop::Rejected(Verdict::TooLarge, 0)),
             };
+
         if keep != Keep::NOTHING {
             let row = present.ok_or(Stop::Rejected(Verdict::NoSuchKey, 0))?;
             if keep.value {
@@ -212,12 +217,14 @@ impl<'t> Planner<'t> {
                 (new.expiry_ms, new.lease) = (row.attributes.expiry_ms, row.attributes.lease());
             }
         }
+
         let old_bytes = present.map_or(0, |row| row.value.len());
         self.charge((key.len() + new.value.len().max(old_bytes)) as u64)?;
         let before =
             present.and_then(|row| Some((row.attributes.lease()?, row.counted_bytes(key))));
         let bound = self.bindings.add(self.reader, key, before, &new)?;
         bound.map_err(|verdict| Stop::Rejected(verdict, new.lease.map_or(0, LeaseId::get)))?;
+
         let change = if present.is_some() { Change::Replace } else { Change::Create };
         self.edits.push((change(key.clone(), Edit::Put(new)), self.next_operation));
         Ok(())

@@ -183,6 +183,7 @@ fn scan_rows(
     let mut current: Option<(Partition, Counts)> = None;
     let mut known = None;
     let mut is_fenced = false;
+
     for found in view.range(keys)?.with_blobs() {
         let FoundRow { row_key, stored, blob } = found.or_fault("verify rows", view.path())?;
         totals.blobs += u64::from(blob.is_some());
@@ -191,12 +192,14 @@ fn scan_rows(
             report.problem(|| format!("row {}: key is too short", hex::encode(row_key)));
             continue;
         };
+
         let partition = (shard, collection);
         if current.is_none_or(|(last, _)| last != partition) {
             close_partition(view, current.take(), report)?;
             current = Some((partition, Counts::default()));
             is_fenced = readable(view.fence(collection.base()))? != Some(None);
         }
+
         let row = match Row::open(collection, user_key, stored) {
             Ok(row) => row,
             Err(what) => {
@@ -207,6 +210,7 @@ fn scan_rows(
         if let Some((_, counts)) = &mut current {
             counts.add(user_key, &row);
         }
+
         if indexed.has(collection, row_key)? {
             totals.indexed += 1;
             let entry = index::entry(shard, collection, user_key, row.value);
@@ -215,6 +219,7 @@ fn scan_rows(
                 report.problem(|| format!("K4: row {} has no index entry", hex::encode(row_key)));
             }
         }
+
         let shard_record = match known {
             Some((last, shard_record)) if last == shard => shard_record,
             _ => readable(Shard::read(&view.tables, &view.txn, shard))?,
@@ -229,6 +234,7 @@ fn scan_rows(
             }
         }
     }
+
     close_partition(view, current, report)?;
     Ok(totals)
 }
@@ -325,6 +331,7 @@ fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) ->
             report.problem(|| format!("index entry {} is malformed", hex::encode(stored_key)));
             continue;
         };
+
         let row_key = key::row(shard, collection, parsed.user_key);
         let stored = view.rows.stored(&view.txn, &row_key);
         let Some(stored) = stored.or_fault("verify index", view.path())? else {
@@ -337,6 +344,7 @@ fn verify_index(view: &View, keys: &KeyBounds<'_>, report: &mut VerifyReport) ->
             });
             continue;
         }
+
         // `verify_rows` has already reported a corrupt row.
         let Ok(row) = Row::open(collection, parsed.user_key, stored) else { continue };
         let entry = index::entry(shard, collection, parsed.user_key, row.value);
@@ -363,6 +371,7 @@ fn verify_counts(
         if counts.is_none_or(|counts| counts.rows == 0) {
             report.problem(|| format!("counts {} cannot be read", hex::encode(key)));
         }
+
         let first = readable(view.rows.keys_after(&view.txn, key, &[], 1))?;
         if first.is_some_and(|keys| keys.is_empty()) {
             report.problem(|| format!("K3: counts {} have no rows", hex::encode(key)));
@@ -392,6 +401,7 @@ pub(crate) fn verify_sealed(view: &View, report: &mut VerifyReport) -> Result<()
             }
         }
     }
+
     let decoded = [
         moves::verify(view),
         view.fences().map(drop),
@@ -404,6 +414,7 @@ pub(crate) fn verify_sealed(view: &View, report: &mut VerifyReport) -> Result<()
         }
         report.problem(|| fault.to_string());
     }
+
     let fences = view.fences().unwrap_or_default();
     for (collection, _) in fences.into_iter().filter(|(_, fence)| fence.swept) {
         if view.counts(collection).is_ok_and(|counts| counts.rows > 0) {
@@ -425,6 +436,7 @@ pub(crate) fn verify_dedup(
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let rows = view.tables.dedup.range(&view.txn, &(from, Bound::Unbounded));
     let mut left = rows_max;
+
     for found in rows.or_fault("verify dedup rows", view.path())? {
         let (key, value) = found.or_fault("verify dedup rows", view.path())?;
         report.rows_read += 1;
@@ -439,6 +451,7 @@ pub(crate) fn verify_dedup(
             Ok(_) => {}
             Err(error) => report.problem(|| format!("dedup row {}: {error}", hex::encode(key))),
         }
+
         left -= 1;
         if left == 0 {
             return Ok(Some(key.to_vec()));

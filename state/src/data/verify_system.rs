@@ -73,6 +73,7 @@ pub(super) fn problem(
         let (number, key) = reader.split_number(key)?;
         Ok((number, reader.get(RowKind::User, key)?.map(|row| row.attributes).unwrap_or_default()))
     };
+
     let (holds, otherwise) = match kind {
         None => (false, "its kind is unknown"),
         Some(RowKind::User) => {

@@ -68,6 +68,7 @@ impl WorkBudget {
         if !rows.is_metered {
             return Ok(!is_ordered(action) && rows.summary.metadata(partition).is_none());
         }
+
         let (_, collection) = partition;
         let left =
             self.extra_left_by_collection.entry(collection).or_insert(EXTRA_COLLECTION_WORK_MAX);
@@ -101,6 +102,7 @@ fn estimate(reader: PartitionReader<'_>, action: &Action, limit: u64) -> Result<
         // These are bounded by the entry's size, or by its budget for maintenance.
         Action::Lease(_) | Action::Compact(_) | Action::Maintain(_) | Action::Load(_) => Vec::new(),
     };
+
     let mut cost = pushed_work(action);
     // A write may name a key that is too long to store, or to look up.
     for range in ranges.iter().filter(|range| range.start.len() <= KEY_BYTES_MAX + 1) {

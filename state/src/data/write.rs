@@ -51,11 +51,15 @@ impl Mutation<'_, '_> {
         if self.reader().rows.is_metered {
             self.add_work(slot.bytes());
         }
+
+        // The write must not see a row whose TTL has passed (TTL-2). A step changes a row at most
+        // once, so the expiry is a step of its own.
         let Some((edit, verdict, value)) = decided else {
             self.edit(&slot, &Edit::Delete(Cause::Ttl), 0)?;
             self.finish()?;
             return self.write(operation, lifetime, budget);
         };
+
         let number = match &edit {
             None => slot.version(),
             Some(edit @ Edit::Delete(_)) => self.edit(&slot, edit, 0).map(|_| slot.version())?,
@@ -93,6 +97,7 @@ pub(super) fn plan(
         };
         Some(Edit::Put(NewRow { value, expiry_ms, lease }))
     };
+
     let is_temporary =
         |attributes: Attributes| attributes.expiry_ms.is_some() || attributes.lease().is_some();
     match (change, operation) {

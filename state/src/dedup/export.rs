@@ -44,6 +44,7 @@ impl View {
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&past[..]));
         let rows = self.tables.dedup.range(&self.txn, &bounds);
         let path = self.path();
+
         for row in rows.or_fault("export requests", path)? {
             let (key, value) = row.or_fault("export requests", path)?;
             let body = seal::open(key, value).ok_or_else(|| seal::broken(key, path))?;
@@ -52,6 +53,7 @@ impl View {
             if builder.is_full() || builder.part.requests.len() + items.len() > PART_ITEMS_MAX {
                 return Ok(false);
             }
+
             builder.spend(bytes + body.len() / SKIPPED_PARTS);
             builder.part.requests.extend(items);
             *last = Bytes::copy_from_slice(key.get(1..).unwrap_or_default());
@@ -106,6 +108,7 @@ fn items_of(
     let mut bytes = 0;
     let issued_at_ms = row.latest_issued_ms;
     let collection = CollectionId(0);
+
     while let Some((_, item)) = row.next()? {
         if shards.contains(item.shard) {
             bytes += item.encoded_bytes();

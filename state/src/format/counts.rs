@@ -79,6 +79,7 @@ pub(crate) fn by_collection(
             *sum = sum.plus(Counts::open(key, value, path)?);
         }
     }
+
     let split = |(id, Counts { rows, bytes, digest })| (id, Size { rows, bytes }, digest);
     Ok(sums.into_iter().map(split).collect())
 }

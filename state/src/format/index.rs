@@ -75,6 +75,7 @@ pub(crate) fn entry<'k>(
     let mut key = Vec::with_capacity(PREFIX_BYTES + parts + MARK_WHOLE.len() + HASH_BYTES);
     key.extend_from_slice(&key::prefix(shard, collection));
     put_value(&mut key, value);
+
     match truncated(user_key, KEY_PART_BYTES) {
         None => {
             key.extend_from_slice(user_key);

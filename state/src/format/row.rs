@@ -124,6 +124,7 @@ impl<'t> Row<'t> {
                 .map(|(head, rest)| (u64::from_be_bytes(*head), rest))
                 .ok_or(short)
         };
+
         let (version, rest) = number(stored)?;
         let (flags, rest) = rest.split_first().ok_or(short)?;
         let (expiry_ms, rest) = number(rest)?;
@@ -138,6 +139,7 @@ impl<'t> Row<'t> {
             }
             _ => return Err("row has unknown flags"),
         };
+
         let attributes = Attributes { expiry_ms: (expiry_ms > 0).then_some(expiry_ms), lineage };
         Ok(Self { version, check: u128::from_be_bytes(*stored_check), attributes, value })
     }

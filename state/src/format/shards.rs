@@ -104,6 +104,7 @@ impl Record for Shard {
         let tag = reader.u8(field)?;
         let state = Ownership::ALL.get(usize::from(tag));
         let state = *state.ok_or(Malformed::UnknownTag { field, tag: tag.into() })?;
+
         let shard = Self {
             state,
             epoch: Epoch(reader.u64("epoch")?),

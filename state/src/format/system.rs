@@ -62,12 +62,14 @@ pub(crate) fn read_origin(tables: &Tables, txn: &RoTxn<'_>) -> Result<Option<Ori
         let body = seal::read(tables.system, txn, key, tables.path())?;
         Ok(body.map(|body| Reader::new(Bytes::copy_from_slice(body))))
     };
+
     let format = read(KEY_FORMAT)?;
     let cluster = read(KEY_CLUSTER)?;
     let group = read(KEY_GROUP)?;
     let (Some(mut format), Some(mut cluster), Some(mut group)) = (format, cluster, group) else {
         return Ok(None);
     };
+
     let mut decode = || -> Result<Origin, Malformed> {
         Ok(Origin {
             format: format.u8("format")?,

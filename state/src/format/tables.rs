@@ -86,6 +86,7 @@ impl Tables {
         if found == 0 {
             return Ok(None);
         }
+
         let tables = Self::open_each(environment.path(), |name| {
             let table = heed.open_database(txn, Some(name)).or_fault("open state table", path)?;
             table.ok_or_else(|| damaged(format!("table {name} is missing")))
@@ -127,6 +128,7 @@ impl Tables {
             slots += 1;
             open(name).map(|database| Table::new(database, slots - 1))
         };
+
         Ok(Arc::new(Self {
             rows: table("rows")?,
             recent: table("recent")?,

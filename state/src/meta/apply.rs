@@ -92,6 +92,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
             Step { outcome: state.reshard(change, now_ms).into(), changes: changes(&before, state) }
         }
     };
+
     let moved = step.changes.contains(&MetaChange::Counters);
     let expected = config.0 + u64::from(moved);
     assert_eq!(state.config.0, expected, "M2: config advances by one, and only with the counters");
@@ -142,6 +143,7 @@ fn changes(before: &MetaState, after: &MetaState) -> Vec<MetaChange> {
     if before.config == after.config {
         return changes;
     }
+
     changes.extend([MetaChange::Counters, MetaChange::Sharding]);
     let difference = history::difference(before, after);
     changes.extend((!difference.is_empty()).then_some(MetaChange::Map(difference)));
@@ -166,6 +168,7 @@ fn bootstrap_cluster(
         Some(_) => return bare(Verdict::Conflict),
         None => {}
     }
+
     let Bootstrap { shards, groups, .. } = bootstrap;
     // A cluster may start without data groups only if its version lets it add one.
     let groups_min = u32::from(state.topology.cluster_version < api::version::RESHARDING);
@@ -175,6 +178,7 @@ fn bootstrap_cluster(
     {
         return bare(Verdict::Mismatch);
     }
+
     advance(state);
     let epoch = Epoch(state.config.0);
     let owner = |id| ShardOwner {
@@ -187,6 +191,7 @@ fn bootstrap_cluster(
     state.topology = Arc::new(topology.bootstrapped(members.iter().cloned().collect(), groups));
     state.groups = Arc::new((1..=groups).map(GroupId).collect());
     state.shards = Arc::new((0..shards).map(owner).collect());
+
     let mut changes = vec![MetaChange::Counters, MetaChange::Bootstrap, MetaChange::Topology];
     changes.extend(state.groups.iter().copied().map(MetaChange::Group));
     changes.extend(ShardSet::ALL.iter().map(MetaChange::Shard));
@@ -207,6 +212,7 @@ fn change_collection(state: &mut MetaState, change: &collection::CatalogChange) 
             (name, *history, *if_unset)
         }
     };
+
     let Some(mut collection) = state.collection(name).filter(|collection| !collection.dropping)
     else {
         return bare(Verdict::NotFound);
@@ -218,6 +224,7 @@ fn change_collection(state: &mut MetaState, change: &collection::CatalogChange) 
     if before == history || (if_unset && before != History::Unset) {
         return unchanged(Verdict::Already, collection.id);
     }
+
     collection.settings.history = history;
     update_collection(state, name, collection)
 }
@@ -247,6 +254,7 @@ fn create_collection(state: &mut MetaState, name: &str, settings: Settings) -> S
     let (true, true, Some(next)) = (name_fits, kept < COLLECTIONS_MAX, next) else {
         return bare(Verdict::TooLarge);
     };
+
     let id = std::mem::replace(&mut state.next_collection, CollectionId(next));
     let name: Arc<str> = name.into();
     let collection =
@@ -267,6 +275,7 @@ fn begin_drop(state: &mut MetaState, name: &str) -> Step {
     if collection.dropping {
         return done(id, vec![]);
     }
+
     advance(state);
     let dropping = Collection { id, dropping: true, indexed: false, settings, quota_bytes: None };
     Arc::make_mut(&mut state.collections).insert(name.clone(), dropping);
@@ -293,6 +302,7 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     if drop.fenced != *groups {
         return done(id, vec![MetaChange::Drop(id)]);
     }
+
     // The last group has fenced the collection, so the drop takes effect now.
     let (name, _) = find(state, id).expect("M4: the name is taken until the last fence");
     Arc::make_mut(&mut state.collections).remove(&name);
@@ -316,6 +326,7 @@ fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     if !drop.swept.insert(group) {
         return unchanged(Verdict::Already, id);
     }
+
     if drop.swept.is_superset(&groups) {
         Arc::make_mut(&mut state.drops).remove(&id);
     }

@@ -63,6 +63,7 @@ impl View {
         let after = key(after);
         let path = self.path();
         let bounds = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_AUDIT + 1][..]));
+
         let mut records = Vec::new();
         let mut bytes = 0;
         for row in self.tables.meta.range(&self.txn, &bounds).or_fault("read audit", path)? {

@@ -79,11 +79,13 @@ pub(super) fn record(
     let path = tables.path();
     let value = seal::seal(&newest, topology::encode(difference).into());
     tables.meta.put(txn, &newest, &value).or_fault("write history", path)?;
+
     let sharding = Arc::make_mut(&mut state.sharding);
     if sharding.changes_kept < kept_max {
         sharding.changes_kept += 1;
         return Ok(());
     }
+
     let oldest =
         tables.meta.get_greater_than(txn, &[KIND_HISTORY]).or_fault("read history", path)?;
     let config = oldest.and_then(|(key, _)| key.last_chunk()).copied();
@@ -103,6 +105,7 @@ impl View {
         if number < oldest {
             return Ok(Err(RequestError::NoSuchMap { number, oldest, latest }));
         }
+
         let mut groups = groups(&state);
         let after = key(number);
         let later = (Bound::Excluded(&after[..]), Bound::Excluded(&[KIND_HISTORY + 1][..]));
@@ -112,6 +115,7 @@ impl View {
             let change = seal::open(key, value).and_then(|body| serde_json::from_slice(body).ok());
             groups = toggled(groups, change.ok_or_else(|| seal::broken(key, path))?);
         }
+
         let owner =
             |shard| Some(groups.iter().find(|(_, group)| group.shards.contains(shard))?.0.0);
         let shards = (0..SHARDS).map(Into::into).map(owner).collect();

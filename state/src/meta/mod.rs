@@ -81,13 +81,16 @@ impl MetaMachine {
         if let Some(result) = dedup.check(tables, txn, header, blocked)? {
             return Ok(result);
         }
+
         let Step { outcome, changes } = apply::run(&mut self.state, operation, command.time_ms());
+        // Recording history changes `state.sharding`, so it precedes writing the rows.
         for change in &changes {
             if let MetaChange::Map(difference) = change {
                 history::record(tables, txn, &mut self.state, difference, self.changes_kept)?;
             }
         }
         rows::write(tables, txn, &self.state, &changes)?;
+
         if actor.is_some() && !changes.is_empty() {
             audit::record(tables, txn, command, &self.state, self.records_kept)?;
         }

@@ -47,6 +47,7 @@ impl MetaState {
             };
             return ReshardResult { verdict, config: self.config, added };
         }
+
         next.assign_unowned();
         next.config.0 += 1;
         if next.topology != self.topology {
@@ -77,6 +78,7 @@ impl MetaState {
         if let Some(last) = after {
             require(self.topology.auto_groups && last == self.topology.last_group())?;
         }
+
         let mut dedicated = collection.is_some();
         let mut pinned = ShardSet::default();
         if let Some(name) = collection {
@@ -89,12 +91,14 @@ impl MetaState {
             pinned = pinned | self.sharding.pinned_to(old);
             self.forget_group(old);
         }
+
         let topology = Arc::make_mut(&mut self.topology);
         let fits = topology.data_groups().count() < GROUPS_MAX as usize;
         let gid = topology.last_group().0.checked_add(1).filter(|_| fits);
         let gid = GroupId(gid.ok_or(Verdict::TooLarge)?);
         require(voters.iter().all(|id| topology.state(*id) == Some(State::Active)))?;
         require(!voters.is_empty() && size != Some(0))?;
+
         let placement = Placement::bootstrapped(voters.clone(), topology.version + 1);
         let state = GroupState::Forming;
         topology.groups.insert(gid, Placement { size, state, dedicated, ..placement });
@@ -146,11 +150,13 @@ impl MetaState {
             GroupState::Active => self.set_group_state(group, GroupState::Leaving),
             GroupState::Leaving | GroupState::Closing => return Ok(()),
         }
+
         let sharding = self.sharding_mut();
         sharding.pins.remove(&group);
         sharding
             .moves
             .retain(|_, shard_move| shard_move.to != group || shard_move.committed.is_some());
+
         if self.topology.data_groups().all(|(_, placement)| placement.state >= GroupState::Leaving)
         {
             last.then_some(()).ok_or(Verdict::Conflict)?;

@@ -20,6 +20,7 @@ impl MetaState {
             id: collection.id.0,
             indexed: collection.indexed,
         };
+
         let auth = &self.auth;
         Manifest {
             id,
@@ -64,6 +65,7 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     if !is_turn {
         return Step { outcome: Outcome::bare(Verdict::Mismatch, 0), changes: Vec::new() };
     }
+
     let auth = Arc::make_mut(&mut state.auth);
     let mut changes = Vec::new();
     match step {
@@ -131,6 +133,7 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             changes.extend([MetaChange::Topology, MetaChange::Auth(AuthPart::Switch)]);
         }
     }
+
     Step { outcome: Outcome::bare(Verdict::Done, state.config.0), changes }
 }
 

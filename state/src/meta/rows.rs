@@ -102,6 +102,7 @@ pub(super) fn write(
         }
         None => table.delete(txn, &key).map(drop).or_fault("delete meta row", path),
     };
+
     for change in changes {
         match change {
             MetaChange::Bootstrap => {
@@ -169,6 +170,7 @@ impl Loading {
         let name = name.map_err(|_| Malformed::NotText { field: "name" });
         let mut key = Reader::new(Bytes::copy_from_slice(key));
         let mut body = Reader::new(Bytes::copy_from_slice(body));
+
         match key.u8("row kind")? {
             KIND_BOOTSTRAP => self.bootstrap = Some(read_bootstrap(&mut body)?),
             KIND_COUNTERS => {
@@ -215,6 +217,7 @@ impl Loading {
             }
             tag => return Err(Malformed::UnknownTag { field: "row kind", tag: tag.into() }),
         }
+
         key.end()?;
         body.end()
     }
@@ -224,6 +227,7 @@ impl Loading {
             .bootstrap
             .map(|bootstrap| Topology::default().bootstrapped(self.nodes, bootstrap.groups));
         let topology = Arc::new(self.topology.or(initial).unwrap_or_default());
+
         let Some((config, next_collection)) = self.counters else {
             let empty = self.bootstrap.is_none() && self.collections.is_empty();
             let state = MetaState { topology, ..MetaState::default() };
@@ -233,6 +237,7 @@ impl Loading {
         if !numbers.eq(0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX)) {
             return Err("some shards have no owner row".to_owned());
         }
+
         Ok(MetaState {
             config,
             bootstrap: self.bootstrap,

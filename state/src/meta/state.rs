@@ -236,6 +236,7 @@ impl MetaState {
                 return Some(format!("collection {name:?} does not match the drop records"));
             }
         }
+
         if let Some(id) = self.drops.keys().find(|id| **id >= self.next_collection) {
             return Some(format!("dropped collection {id} was never created"));
         }
@@ -246,6 +247,7 @@ impl MetaState {
                 );
             }
         }
+
         let shards = self.bootstrap.map_or(0, |bootstrap| usize::from(bootstrap.shards));
         if self.shards.len() != shards {
             return Some(format!("{} shards have an owner, not {shards}", self.shards.len()));

@@ -60,6 +60,7 @@ impl View {
         if key.len() > KEY_BYTES_MAX {
             return Ok(Ok(None));
         }
+
         let row = self.rows.get(&self.txn, &key::row(shard, collection, key))?;
         Ok(Ok(row.map(|row| row.to_api(key, &|| self.shard_now_ms(shard)))))
     }

@@ -183,6 +183,7 @@ impl<'r> Span<'r> {
                 Self { classes: (class, past), exactly: Some(value), ..Self::all(&[]) }
             }
         };
+
         span.resume(request.after);
         span
     }
@@ -391,6 +392,7 @@ impl<'v, 's> Merge<'v, 's> {
         let cursor = self.cursors.get_mut(number).expect("the heap holds valid cursor indexes");
         let found = cursor.entries.next().transpose().or_fault("scan rows", path)?;
         cursor.next_pair = found;
+
         cursor.next = match found {
             None => None,
             Some((stored_key, stored_value)) => {
@@ -411,6 +413,7 @@ impl<'v, 's> Merge<'v, 's> {
                 Some(entry.ok_or_else(unknown)?)
             }
         };
+
         if let Some(entry) = cursor.next {
             self.heap.push(Reverse((entry.class, number)));
         }
@@ -431,6 +434,7 @@ impl<'v, 's> Merge<'v, 's> {
         if entry.stored.is_none() && index::class(row.value, entry.user_key) != entry.class {
             return Err(row::broken(&row_key(), "K4: indexed under another value", path));
         }
+
         Ok(Candidate {
             order: self.span.order(row.value),
             key: entry.user_key,

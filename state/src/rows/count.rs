@@ -49,6 +49,7 @@ impl PartitionReader<'_> {
         else {
             return self.user_keys(range)?.map(|key| key.map(|_| 1_u64)).sum();
         };
+
         let total = Counts::read(&self.rows.tables, self.txn, self.partition)?;
         let total = total.map_or(0, |counts| counts.rows);
         let counter = Counter {
@@ -57,6 +58,7 @@ impl PartitionReader<'_> {
             index: summary.keys.since(self.partition, metadata.revision + 1).unwrap_or_default(),
             span_keys: SPAN_KEYS_MIN.max(total / SPANS_PER_PARTITION),
         };
+
         let mut inside = Tally::default();
         let mut outside = Tally::default();
         inside.push(range.clone());
@@ -64,6 +66,7 @@ impl PartitionReader<'_> {
         if let Some(start) = range.end.clone() {
             outside.push(KeyRange { start, end: None });
         }
+
         while !inside.remaining.is_empty() && !counter.is_interrupted() {
             if outside.remaining.is_empty() {
                 let keys = total.checked_sub(outside.keys);
@@ -95,6 +98,7 @@ impl Counter<'_> {
         if range.is_empty() {
             return Ok(());
         }
+
         let shared = &self.reader.rows.summary.keys;
         let boundary = self.index.spans_from(&range.start).next().map(|(end, span)| {
             if span.start > range.start {
@@ -105,6 +109,7 @@ impl Counter<'_> {
             }
             end.clone()
         });
+
         let mut piece = range.clone().intersect(KeyRange { start: Bytes::new(), end: boundary });
         let mut keys = 0;
         for key in self.reader.user_keys(&piece)? {
@@ -117,6 +122,7 @@ impl Counter<'_> {
         }
         tally.keys += keys;
         tally.walked += keys;
+
         // An interrupted walk has missed keys.
         if let Some(end) = piece.end.filter(|_| !self.is_interrupted()) {
             let span = Span { start: piece.start, keys };

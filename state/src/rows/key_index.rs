@@ -107,6 +107,7 @@ impl KeyIndex {
         index.journal(event).insert((position, Bytes::copy_from_slice(key)));
         shared.journal_order.push_back((partition, event));
         shared.journal_bytes += ENTRY_BYTES + key.len();
+
         let containing = index.spans_from(key).next().filter(|(_, span)| *span.start <= *key);
         if let Some(end) = containing.map(|(end, _)| end.clone())
             && let Some(span) = index.spans.get_mut(&end)
@@ -119,6 +120,7 @@ impl KeyIndex {
                 shared.remove_span(partition, &end);
             }
         }
+
         shared.trim_journal(journal_bytes_max);
     }
 
@@ -136,6 +138,7 @@ impl KeyIndex {
         if index.complete_after > revision || shared.spans_bytes >= SPANS_BYTES_MAX {
             return;
         }
+
         // A slice of a request would keep all of it in memory.
         let start = Bytes::copy_from_slice(&span.start);
         let mut end = Bytes::copy_from_slice(end);
@@ -151,6 +154,7 @@ impl KeyIndex {
             }
             _ => return,
         }
+
         let span = Span { start, keys };
         shared.spans_bytes += span.memory_bytes(&end);
         index.spans.insert(end, span);

@@ -58,6 +58,7 @@ impl<'t> PartitionReader<'t> {
             (Some(interrupt), Ok((key, stored))) => interrupt.allows_row(key.len() + stored.len()),
             _ => true,
         });
+
         Ok(rows.map(move |found| {
             let (row_key, stored) = found.or_fault("read rows", path)?;
             let key = row_key.get(PREFIX_BYTES..).unwrap_or_default();

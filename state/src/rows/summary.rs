@@ -177,6 +177,7 @@ impl Summary {
         for (shard, record) in Shard::read_all(&rows.tables, txn)? {
             summary.highest_sequence = summary.highest_sequence.max(record.sequence);
             summary.set_time_offset(shard, record.time_offset);
+
             let first = key::prefix(shard, CollectionId(0).with_kind(RowKind::Metadata));
             let past = (shard.0 + 1).to_be_bytes();
             let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
@@ -196,6 +197,7 @@ impl Summary {
                 }
             }
         }
+
         summary.refresh(rows, txn).map(|()| summary)
     }
 
@@ -208,6 +210,7 @@ impl Summary {
     ) -> Option<()> {
         let partition = (shard, id.base());
         let value = || value.map(Bytes::copy_from_slice);
+
         match id.kind()? {
             RowKind::Metadata => {
                 let old = self.metadata.remove(&partition);

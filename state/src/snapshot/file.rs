@@ -109,12 +109,14 @@ impl SnapshotFile {
         if read_header(&decoder)? != self.header {
             return Err(BadSnapshot::Content { what: "the header has changed".to_owned() });
         }
+
         let bytes_max = self.header.raw_bytes;
         let mut limited = decoder.take(bytes_max.saturating_add(1));
         let bytes = copy(&mut limited, to, &self.path)?;
         if bytes > bytes_max {
             return Err(BadSnapshot::TooLarge { bytes, bytes_max });
         }
+
         let mut rest = limited.into_inner().into_inner();
         let trailing =
             io::copy(&mut rest, &mut io::sink()).or_fault("read snapshot", &self.path)?;

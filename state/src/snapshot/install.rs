@@ -120,6 +120,7 @@ fn read_content(
     let readers = parallel::THREADS_MAX;
     let options = Options { map_bytes, databases: TABLES_MAX, readers, sync: Sync::ReadOnly };
     let environment = Environment::open(directory, &options)?;
+
     let content = View::load(&environment).and_then(|view| {
         let Some(view) = view else { return Ok(None) };
         let Some(origin) = system::read_origin(&view.tables, &view.txn)? else { return Ok(None) };
@@ -129,6 +130,7 @@ fn read_content(
         parallel::expect_sound(&view, &environment)?;
         Ok(Some((origin, position)))
     });
+
     // All transactions have ended, so nothing keeps the environment open.
     let closed = environment.close(Duration::from_secs(1));
     assert!(closed, "a verified copy has no open transactions");

@@ -20,6 +20,7 @@ pub(crate) fn pack(
     let extra = header
         .to_extra()
         .ok_or_else(|| Fault::internal("pack snapshot", to, "membership too long for a header"))?;
+
     let file = BulkFile::create(to).or_fault("create snapshot", to)?.uncached();
     // At the fast level, database pages compress nearly as well, in a third of the time.
     let mut encoder = GzBuilder::new().extra(extra).write(Hashing::new(file), Compression::fast());
@@ -28,6 +29,8 @@ pub(crate) fn pack(
         let what = format!("copied {bytes} bytes, expected {}", header.raw_bytes);
         return Err(Fault::internal("pack snapshot", to, what));
     }
+
+    // The file must be durable before it is renamed to its hash (N1).
     let mut packed = encoder.finish().or_fault("pack snapshot", to)?;
     packed.flush().or_fault("pack snapshot", to)?;
     CrashPoint::SnapshotWritten.reached();

@@ -67,6 +67,7 @@ impl SnapshotStore {
             }
         }
         sort(&mut files);
+
         Ok(Self {
             folder: folder.clone(),
             cluster,

@@ -209,6 +209,9 @@ impl Store {
         let last = || last_index(&self.backlog.pending.lock().entries);
         self.mailbox.wait_for_disk(last, &self.shared).await?;
         let slot = self.mailbox.reserve(&self.shared).await?;
+
+        // Taking and sending the entries under one lock keeps them in log order. The slot is
+        // reserved first, because that may wait.
         let (done, applied) = Done::new();
         {
             let mut pending = self.backlog.pending.lock();
@@ -218,6 +221,7 @@ impl Store {
             let entries = std::mem::take(&mut pending.entries);
             slot.send(Message::Apply(Apply { entries, on_results, publish, checkpoint, done }));
         }
+
         applied.await.unwrap_or_else(|_| Err(self.shared.health.gone()))
     }
 }

@@ -158,10 +158,12 @@ impl Store {
             OpenError::Fault(fault) => OpenError::Fault(recovery::advised(fault, options.group)),
             other => other,
         })?;
+
         let txn = RoTxn::begin(&opened.environment)?;
         let machine = Machine::load(options.group, &opened.rows.tables, &txn)?;
         let group_time_ms = machine.time.millis();
         let applied = Applied { last: opened.position.last, group_time_ms };
+
         let health = Health::new(directory, options.on_fault.clone());
         let shared = Arc::new(Shared {
             folder,
@@ -184,6 +186,7 @@ impl Store {
             purge_goal: Mutex::default(),
             data_files: Counter::default(),
         });
+
         let worker = StateWorker::new(shared.clone(), machine, opened.rows);
         let mailbox = Mailbox::begin(worker, shared.options.driver)?;
         Ok(Self { shared, mailbox, backlog: Arc::default() })

@@ -194,6 +194,7 @@ impl<C: Binding> Chunk<C> {
         if self.responders.iter().all(Option::is_none) {
             return Ok(store.apply_soon(self.entries).await?);
         }
+
         let responders = self.responders;
         let on_results = move |results: Vec<CommandResults>| {
             assert_eq!(results.len(), responders.len(), "there is one result list per entry");

@@ -96,6 +96,7 @@ impl Store {
     pub async fn install(&self, snapshot: SnapshotFile) -> Result<(), BadSnapshot> {
         // The backlog may be ahead of the snapshot.
         self.settle().await?;
+
         let started = Instant::now();
         let shared = self.shared.clone();
         let prepare = move || shared.prepare_to_install(&snapshot);
@@ -109,6 +110,7 @@ impl Store {
                 self.shared.health.fail(fault);
             }
         })?;
+
         match prepared {
             Some(prepared) => Ok(self.replace(prepared, started).await?),
             // The caller purges the log up to the snapshot's position.

@@ -222,6 +222,7 @@ fn decide(
         }
         return Ok(Action::Keep);
     };
+
     let foreign = |what, found: String, expected: String| OpenError::Foreign {
         path: path.to_owned(),
         what,
@@ -243,6 +244,7 @@ fn decide(
         let expected = owner.incarnation.to_string();
         return Err(foreign("incarnation", found, expected));
     }
+
     let whole = marker.clean || marker.boot_id == owner.boot_id;
     Ok(if whole { Action::Keep } else { Action::Discard })
 }

@@ -131,6 +131,7 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
         At::Snapshots(read) => check_snapshot(shared, read)?,
         At::End => At::End,
     };
+
     let report = report.into_fault(OPERATION, shared.folder.path())?;
     pass.at = next;
     Ok(report.rows_read)

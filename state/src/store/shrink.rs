@@ -162,6 +162,7 @@ impl Compacted {
         let Self { replacement, machine, rows, position } = self;
         let path = replacement.environment().path();
         let mut txn = RwTxn::direct(replacement.environment())?;
+
         machine.dedup.written_bytes = 0;
         for entry in entries {
             machine.apply_entry(rows, &mut txn, entry, position)?;
@@ -169,6 +170,7 @@ impl Compacted {
                 break;
             }
         }
+
         // The state thread has already reported this history.
         rows.history_bytes = 0;
         rows.write_back(&mut txn)?;

@@ -62,6 +62,7 @@ impl View {
             if metadata.ordered {
                 newest = metadata.revision;
             }
+
             let Some(position) = request.after.and_then(|after| after.get(shard)) else { continue };
             let oldest =
                 if request.retained { metadata.trimmed } else { metadata.oldest_position() };
@@ -72,6 +73,7 @@ impl View {
                 logs.push((reader, log_from(reader, &after_version(position))?));
             }
         }
+
         // Holds each log under the version of its next change. All start at 0, to be read first.
         let mut heap: BinaryHeap<_> = (0..logs.len()).map(|log| Reverse((0, log))).collect();
         let mut events = Vec::new();
@@ -79,13 +81,16 @@ impl View {
         let mut scanned = 0;
         let mut position = 0;
         let mut skipped_bytes = 0;
+
         while let Some(Reverse((version, number))) = heap.pop() {
             let is_full = bytes >= or_tiny(RANGE_BYTES_MAX, 256)
                 || scanned >= or_tiny(SCANNED_MAX, 16)
                 || skipped_bytes >= SKIPPED_BYTES_MAX;
+            // A page ends only between versions, because the next one starts after `position`.
             if version > position && is_full {
                 return Ok(Ok(ReadOutput::Changes { events, position, more: true }));
             }
+
             position = version;
             let (reader, log) = logs.get_mut(number).expect("the heap holds indexes of logs");
             let is_next = |entry: &Result<(ChangeKey<'_>, _), _>| {
@@ -113,10 +118,12 @@ impl View {
                     }
                 }
             }
+
             if let Some(Ok((next, _))) = log.peek() {
                 heap.push(Reverse((next.version, number)));
             }
         }
+
         Ok(Ok(ReadOutput::Changes { events, position: newest, more: false }))
     }
 
@@ -144,6 +151,7 @@ impl View {
                 row::Row { key: Bytes::copy_from_slice(key), version, ..row::Row::default() }
             }
         };
+
         let previous = if with_previous { reader.row_at(key, Some((version, 0)))? } else { None };
         Ok(Event { shard, kind, row, previous: previous.map(owned), time_ms })
     }

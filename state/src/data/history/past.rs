@@ -44,9 +44,11 @@ impl<'t> PartitionReader<'t> {
         let mut changed = changed.transpose()?;
         let mut next_undone =
             |start: &[u8]| changed.as_mut().map_or(Ok(None), |keys| keys.seek(start));
+
         let mut live_rows = self.user_rows(range)?.fuse();
         let mut live = live_rows.next().transpose()?;
         let mut undone = next_undone(&range.start)?;
+
         loop {
             let is_first = |key: &mut Vec<u8>| live.is_none_or(|(live_key, _)| **key <= *live_key);
             let goes_on = if let Some(key) = undone.take_if(is_first) {
@@ -72,6 +74,7 @@ impl<'t> PartitionReader<'t> {
     pub(crate) fn count_at(self, range: &KeyRange, point: Point) -> Result<u64, Fault> {
         let mut count = self.count_user_rows(range)?;
         let Some(since) = self.unless_current(point) else { return Ok(count) };
+
         if let Some(index) = self.index_since(point) {
             if self.interrupt.is_some_and(|interrupt| !interrupt.allows_row(index.growth_cost())) {
                 return Ok(count);
@@ -79,6 +82,7 @@ impl<'t> PartitionReader<'t> {
             let after_view = index.growth(range, (self.revision() + 1, 0));
             return Ok(count.saturating_add_signed(after_view - index.growth(range, since)));
         }
+
         let mut changed = ChangedKeys::since(self, range, since, None)?;
         let mut start = range.start.to_vec();
         while let Some(key) = changed.seek(&start)? {

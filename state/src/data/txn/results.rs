@@ -52,6 +52,7 @@ impl ResultReader<'_> {
                 return Err(Failed::Query(QueryError::Due));
             }
         }
+
         let mut planner = Planner::new(self.reader, 0);
         planner.plan(txn).map_err(|stop| match stop {
             Stop::Rejected(Verdict::Compacted, oldest) => {
@@ -63,6 +64,7 @@ impl ResultReader<'_> {
             Stop::Rejected(..) => Failed::Query(QueryError::TooLarge),
             Stop::Fault(fault) => Failed::Fault(fault),
         })?;
+
         let revision = planner.metadata.revision;
         self.read(txn, &TxnOutcome { revision, changed: false, branches: planner.branches })
     }
@@ -73,6 +75,7 @@ impl ResultReader<'_> {
         if outcome.revision > metadata.revision {
             return Err(Failed::Query(QueryError::FutureRevision { current: metadata.revision }));
         }
+
         let before = |operation| {
             if outcome.changed {
                 Some((outcome.revision, operation))
@@ -91,6 +94,7 @@ impl ResultReader<'_> {
             if point.is_some_and(|(version, _)| version <= metadata.trimmed) {
                 return Err(Failed::Query(QueryError::Compacted { oldest: metadata.trimmed }));
             }
+
             let result = self.result(op, point, outcome.changed)?;
             bytes += result.size();
             (bytes <= self.bytes_max).then_some(result).ok_or(Failed::Query(QueryError::TooLarge))
@@ -105,6 +109,7 @@ impl ResultReader<'_> {
             Ok(row)
         };
         let (revision, number) = point.unwrap_or_default();
+
         Ok(match op {
             TxnOp::Read(read) => {
                 let (rows, more) = self.reader.page_at(read, point, self.now_ms)?;
@@ -159,6 +164,7 @@ impl ResultReader<'_> {
             !more && charged.is_ok() && bytes <= self.bytes_max
         })?;
         charged?;
+
         let count =
             if more { self.reader.count_at(&read.range, point)? } else { rows.len() as u64 };
         Ok(OpResult::Selected { rows, count })

@@ -95,6 +95,7 @@ impl<'t> Page<'t> {
                 self.more = true;
                 return;
             }
+
             // This is only a debug assertion. A key that a router sent to two shards would appear
             // twice, which is wrong, but no reason to fail a read.
             let ascends = |last: Candidate<'_>| (last.order, last.key) < (row.order, row.key);
@@ -105,6 +106,7 @@ impl<'t> Page<'t> {
             let row = Row { version, check: 0, attributes, value };
             self.rows.push(row.to_api(key, &|| now_ms(shard)));
         }
+
         if dropped {
             self.more = true;
         }

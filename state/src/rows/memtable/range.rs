@@ -130,6 +130,7 @@ impl<'t> Rows<'t> {
                 }
             }
         }
+
         let (row_key, number) = self.buffered.next()?;
         Some(Ok((&row_key[..], Origin::Buffered(*number))))
     }

@@ -131,6 +131,7 @@ impl Memtable {
         if self.writer.buffering && has_space && row.bytes() <= BUFFERED_BYTES_MAX && !directly {
             return self.buffer(tables, txn, (row_key, row), old);
         }
+
         // A new row has no records to cancel: its last removal has cancelled them.
         if let Some(old) = old {
             self.mark_placed(row_key, old);
@@ -191,6 +192,7 @@ impl Memtable {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(()) };
         let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
         tables.rows.delete_range(txn, &bounds).or_fault("delete rows", tables.path())?;
+
         let buffered: Vec<_> = self.buffered.range(bounds).map(|(key, _)| key.clone()).collect();
         for row_key in buffered {
             self.buffered.remove(&row_key);
@@ -199,6 +201,7 @@ impl Memtable {
         let merged: Vec<_> =
             keys.iter().filter(|key| self.writer.was_merged(key)).cloned().collect();
         self.writer.placed.extend(merged);
+
         self.writer.changed += keys.len();
         // Keep merging in a table that only shrinks, so that its records are deleted too.
         self.writer.recorded_bytes += keys.len();
@@ -267,6 +270,7 @@ impl Memtable {
         limits: Limits,
     ) -> Result<(), Fault> {
         self.cancel_placed(tables, txn)?;
+
         let rows = tables.rows.stat(txn).or_fault("measure rows", tables.path())?;
         let pages = rows.leaf_pages;
         let page_bytes = rows.page_size as usize;
@@ -276,6 +280,7 @@ impl Memtable {
         if self.writer.pass.is_none() && recent > most {
             self.writer.pass = self.writer.next_pass();
         }
+
         let bytes = mem::take(&mut self.writer.recorded_bytes);
         let changed = mem::take(&mut self.writer.changed);
         // Merging could delete this transaction's own records: see `table::loose`.
@@ -285,6 +290,7 @@ impl Memtable {
             self.delete_merged(tables, txn, 2 * changed + SLICE_ROWS)?;
             self.shrink(tables, txn, limits.memtable_bytes, rows_max.saturating_sub(merged))?;
         }
+
         // No transaction changes more pages than its limit, however many changes this one had.
         let shared_pages = (PAGES_PER_CHANGE * changed).min(limits.dirty_bytes / page_bytes);
         self.writer.buffering = pages > shared_pages;
@@ -327,6 +333,7 @@ impl Memtable {
         let mut bytes = 0;
         let mut rows = 0;
         let mut row = Vec::new();
+
         while let Some(pass) =
             self.writer.pass.as_mut().filter(|_| bytes < bytes_max && rows < rows_max)
         {
@@ -349,6 +356,7 @@ impl Memtable {
                 }
                 break;
             };
+
             pass.behind = last.clone();
             rows += slice.len();
             for (row_key, number) in slice {
@@ -378,11 +386,13 @@ impl Memtable {
         let left = records.nth(records_max).transpose().or_fault(fault, tables.path())?;
         let left = left.map(|(key, _)| key.to_vec());
         drop(records);
+
         let merged = (merged.0, Bound::Excluded(left.as_deref().unwrap_or(&past)));
         tables.recent.delete_range(txn, &merged).or_fault(fault, tables.path())?;
         if left.is_some() {
             return Ok(());
         }
+
         self.writer.merged = None;
         if self.writer.bands.get(&band).is_some_and(|last| *last < end) {
             self.writer.bands.remove(&band);

@@ -80,6 +80,7 @@ impl RowTable {
         assert!(new.is_none_or(|row| row.version > 0), "versions start at 1");
         let place = old.map(|old| old.location.place);
         let old_blob = old.and_then(|old| old.location.blob);
+
         // A metered entry shows that the cluster has no release left that cannot read blobs.
         let wants_blob = old_blob.is_some() || (*is_metered && !target.shares_page);
         let stored = match new {
@@ -93,6 +94,7 @@ impl RowTable {
             }
             row => row.map(Stored::Row),
         };
+
         if let Some(pointer) = old_blob {
             blobs.remove(tables, txn, pointer)?;
         }
@@ -100,6 +102,7 @@ impl RowTable {
             let place = place.expect("a row that is removed must exist");
             return memtable.remove(tables, txn, target.row_key, place);
         };
+
         // A long row is replaced directly, which frees its pages at once.
         let frees_pages = old_blob.is_none() && old.is_some_and(|old| old.is_long);
         let directly = target.shares_page || frees_pages;

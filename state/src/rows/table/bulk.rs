@@ -110,6 +110,7 @@ impl RowTable {
         let Self { tables, counts, memtable, summary, .. } = self;
         let bounds = (Bound::Included(&first[..]), Bound::Unbounded);
         let path = tables.path();
+
         let record = counts.get(txn, (shard, collection))?;
         let mut left = record.unwrap_or_default();
         let mut stored = memtable.range(tables, txn, &bounds).or_fault("remove rows", path)?;
@@ -126,6 +127,7 @@ impl RowTable {
             summary.record((shard, collection), user_key, None);
         }
         drop(stored);
+
         *record = (left.rows > 0).then_some(left);
         memtable.remove_run(tables, txn, keys).map(|()| true)
     }
