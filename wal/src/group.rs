@@ -99,11 +99,13 @@ where
         if span.epoch != seen.epoch || (purged && begun) {
             return Lookup::Changed;
         }
+
         let next = next.max(span.first);
         let end = seen.end.min(span.next());
         if next < span.tail.first().min(end) {
             return Lookup::Disk(next..span.tail.first().min(end));
         }
+
         let wanted = usize::try_from(end.saturating_sub(next)).unwrap_or(usize::MAX);
         let held = span.tail.from(next).take(wanted);
         let fitting = held.take_while(|held| budget.spend(held.bytes));
@@ -121,6 +123,7 @@ where
         let mut full = false;
         let from = self.entry_key(range.start);
         let to = self.entry_key(range.end - 1);
+
         self.inner.shared.store.scan(Table::Log, &from, &to, &mut |key, record| {
             full = !budget.spend(record.len());
             if full {

@@ -141,6 +141,7 @@ pub(crate) fn admit(
         initialize(store, identity)?;
         return Ok(Shutdown::Clean);
     };
+
     match system.identity {
         None => Err(OpenError::Format { path: path(), found: system.format }),
         Some(found) if found != identity => {

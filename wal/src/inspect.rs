@@ -132,6 +132,7 @@ impl Inspector {
             gids.extend(key::parse_fact(key).map(|(gid, _)| gid));
             Ok(ControlFlow::Continue(()))
         })?;
+
         let mut next = Some(GroupId(0));
         while let Some(gid) = next {
             let mut found = None;
@@ -160,6 +161,7 @@ impl Inspector {
             entries: 0,
             bytes: 0,
         };
+
         self.walk(gid, 0..u64::MAX, &mut |key, record| {
             summary.entries += 1;
             summary.bytes += record.len() as u64;
@@ -198,11 +200,13 @@ impl Inspector {
                 verified.problems += 1;
                 report(Problem { gid, index, kind });
             };
+
             for fact in Fact::ALL {
                 if let Some(bad) = self.damage(gid, fact)? {
                     report(None, ProblemKind::Fact(fact, bad));
                 }
             }
+
             let mut next = None;
             self.walk(gid, 0..u64::MAX, &mut |key, record| {
                 verified.entries += 1;
@@ -260,6 +264,7 @@ impl Inspector {
             let mut resume = None;
             let from = Key::entry(gid, start);
             let to = Key::entry(gid, range.end - 1);
+
             self.store.scan(Table::Log, &from, &to, &mut |key, record| {
                 if visit(key, record)?.is_break() {
                     return Ok(ControlFlow::Break(()));

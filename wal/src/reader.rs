@@ -101,6 +101,7 @@ where
         let (mut next, seen) = self.group.clamp(requested);
         let mut budget = Budget::new(bytes_max);
         let mut entries: Vec<C::Entry> = Vec::new();
+
         loop {
             match self.group.lookup(next, seen, !entries.is_empty(), &mut budget) {
                 Lookup::Changed => return Ok(None),
@@ -113,6 +114,7 @@ where
                     budget = fetched.budget;
                     next = missing.start + fetched.entries.len() as u64;
                     entries.extend(fetched.entries);
+
                     let cut_short = next < missing.end;
                     if cut_short && !self.group.holds(next, seen) {
                         return Ok(None);

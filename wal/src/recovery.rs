@@ -47,13 +47,16 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             let what = format!("the log starts at {first}, but the last purged entry is {purged}");
             return Err(self.corrupt(what));
         }
+
         let last = last.or_else(|| purged.clone());
         if last < purged {
             let what = format!("last entry {last:?} is older than purged {purged:?}");
             return Err(self.corrupt(what));
         }
+
         let committed = self.log_id(Fact::Committed)?;
         self.check_committed(committed.as_ref(), begin, last.as_ref())?;
+
         let vote = self.vote()?;
         let tail = Tail::new(last.as_ref().map_or(0, |last| last.index + 1), tail_bytes);
         let span = Span { first, last, purged, committed, vote, tail, sizes, epoch: 0 };
@@ -96,6 +99,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         let mut next = begin;
         let mut last = None;
         let mut sizes = SizeIndex::default();
+
         let from = Key::entry(self.gid, begin);
         let to = Key::entry(self.gid, u64::MAX);
         self.store.scan(Table::Log, &from, &to, &mut |key, record| {
@@ -108,6 +112,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             }
             // A damaged key may hold any index.
             next = index.saturating_add(1);
+
             let log_id = self.entry(key, record)?.log_id();
             if last.as_ref().is_some_and(|last| log_id <= *last) {
                 return Err(self.corrupt(format!("log id {log_id} is not greater than {last:?}")));
@@ -172,6 +177,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         if last.is_none_or(|last| committed.index > last.index) {
             return Err(self.corrupt(format!("committed {committed} is past the end, {last:?}")));
         }
+
         let key = Key::entry(self.gid, committed.index);
         let record = self.store.get(Table::Log, &key)?;
         let record = record.ok_or_else(|| self.corrupt(format!("{committed} is missing")))?;

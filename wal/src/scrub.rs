@@ -110,6 +110,7 @@ fn check_entries(
         Some(next) => Key::entry(gid, next),
         None => Key::entry(GroupId(gid.0.saturating_add(1)), 0),
     });
+
     let mut read = 0;
     let mut previous = last;
     let mut gaps = Vec::new();
@@ -119,6 +120,7 @@ fn check_entries(
             .ok_or_else(|| corrupt(store, format!("unknown key {}", key.escape_ascii())))?;
         record::unseal(key, record)
             .map_err(|bad| corrupt(store, format!("group {gid}: entry {index}: {bad}")))?;
+
         let before = previous.filter(|(group, _)| *group == gid).map(|(_, before)| before);
         if before.is_some_and(|before| before.checked_add(1) != Some(index)) {
             gaps.push((gid, index));
@@ -126,6 +128,7 @@ fn check_entries(
         previous = Some((gid, index));
         Ok(if read == STEP_RECORDS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
+
     for (gid, index) in gaps {
         expect_purged(store, gid, index)?;
     }

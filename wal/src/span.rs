@@ -69,11 +69,13 @@ impl<C: RaftTypeConfig> Span<C> {
         if self.last.as_ref().is_none_or(|last| last.index < next) {
             return None;
         }
+
         let held = after.and_then(|after| self.tail.get(after.index)).map(RaftEntry::log_id);
         assert!(
             held.is_none() || held.as_ref() == after,
             "W4: truncated after {after:?}, but the log has {held:?}"
         );
+
         self.tail.cut(next);
         self.sizes.cut(next);
         self.last = if next <= self.first { self.purged.clone() } else { after.cloned() };
@@ -88,6 +90,7 @@ impl<C: RaftTypeConfig> Span<C> {
         if self.purged.as_ref().is_some_and(|purged| purged.index >= upto.index) {
             return None;
         }
+
         let next = upto.index + 1;
         let held = self.first..self.next();
         let to_delete = (!held.is_empty() && held.start < next)
@@ -97,6 +100,7 @@ impl<C: RaftTypeConfig> Span<C> {
             "W4: purged up to {upto}, but the log begins at {}",
             held.start
         );
+
         if held.is_empty() || next >= held.end {
             self.tail.reset(next);
             self.sizes.clear();

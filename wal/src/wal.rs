@@ -91,6 +91,7 @@ impl Wal {
         if shutdown == Shutdown::Unclean {
             tracing::info!(path = %store.path().display(), "the log was not shut down cleanly");
         }
+
         let shared = Arc::new(Shared {
             store,
             queue: Queue::new(&options),
@@ -99,6 +100,7 @@ impl Wal {
             entries: SizeHistogram::default(),
             on_fault: Box::new(on_fault),
         });
+
         let running = start(&shared, &options, driver)?;
         let reads = Arc::new(Semaphore::new(options.disk_reads.clamp(1, Semaphore::MAX_PERMITS)));
         let owners = Mutex::default();
@@ -233,9 +235,12 @@ impl Wal {
             let op = Op { changes, ends_sweep: true, ..Op::empty(Arc::clone(&owner)) };
             self.write(op).or_fault("delete log", store.path())
         };
+
         let purged = Key::fact(gid, Fact::Purged);
         let committed = Key::fact(gid, Fact::Committed);
+        // The committed log id goes first, because it must not outlive its entry (W9).
         delete(Table::Groups, committed, committed)?;
+
         let mut slices = Vec::new();
         let mut entries = 0;
         let end = Key::entry(gid, u64::MAX);
@@ -246,6 +251,7 @@ impl Wal {
             entries += 1;
             Ok(ControlFlow::Continue(()))
         })?;
+
         // Delete in slices, because other groups share the batches, and backwards, to leave no gap.
         slices.into_iter().rev().try_for_each(|from| delete(Table::Log, from, end))?;
         // A piggybacked write in the first batch may have stored the committed log id again.

@@ -156,6 +156,7 @@ impl Writer {
         if InjectedBug::AckBeforeSync.is_active() {
             changes = self.hold_back(changes);
         }
+
         let applied = self.apply(&changes);
         self.count_arrivals(ops.len());
         if let Err(fault) = applied
@@ -165,12 +166,15 @@ impl Writer {
             reject(ops, &stop);
             return Turn::Worked;
         }
+
         if sweeps {
             CrashPoint::SliceDeleted.reached();
         }
         if ops.iter().any(|op| op.sweep.is_some()) {
             CrashPoint::PurgeMarked.reached();
         }
+
+        // Only a synced batch is reported (W1), and watermarks rise before callbacks run (W2).
         self.publish(&ops);
         for op in ops {
             op.finish(Ok(()));

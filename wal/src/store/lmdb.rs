@@ -88,10 +88,12 @@ impl LmdbStore {
                 (checkpointed.salt, replay(path, checkpointed)?)
             }
         };
+
         // Skip a number: a torn batch may have used it, and its sectors could pass for parts of
         // a new batch with the same number.
         let last = rest.last + 1;
         base.checkpoint(&rest.rows, &[], Checkpoint { salt, last, in_use: true })?;
+
         let recent = Arc::new(Recent::default());
         let checkpointer = Checkpointer::start(Arc::clone(&base), Arc::clone(&recent), salt)?;
         let writing = Writing { journal: Journal::open(path, salt)?, checkpointer, salt, last };
@@ -128,6 +130,7 @@ impl LmdbStore {
                 read => break read?,
             }
         };
+
         Ok(Self { writing: Mutex::new(None), recent: Arc::new(Recent::new(rest)), base })
     }
 
@@ -147,6 +150,7 @@ impl LmdbStore {
             self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, changes, to))?;
             journal.rewind();
         }
+
         *last = number;
         Ok(())
     }

@@ -132,6 +132,7 @@ impl Base {
                 .put(txn, key.as_slice(), record)
                 .or_fault("write log record", &self.path)
         };
+
         for ((table, key), record) in rows {
             put(&mut txn, *table, key, record)?;
         }
@@ -146,6 +147,8 @@ impl Base {
                 }
             }
         }
+
+        // The number of the last batch commits with its rows, so the two always agree (J3).
         let key = Key::system(JOURNAL_ROW);
         let record = record::seal(&key, CHECKPOINT_BYTES, |body| {
             body.put_u64(to.salt);
@@ -153,9 +156,11 @@ impl Base {
             body.put_u8(to.in_use.into());
         });
         put(&mut txn, Table::System, &key, &record)?;
+
         CrashPoint::JournalLanding.reached();
         txn.commit().or_fault("commit log batch", &self.path)?;
         CrashPoint::JournalLanded.reached();
+
         if changes.iter().any(|change| matches!(change, Change::Delete { .. })) {
             clear_dead_readers(&environment, &self.path)?;
         }
@@ -235,6 +240,7 @@ impl View {
         let records = self.tables.raw(table).range(&self.txn, &range(from, to));
         let records = records.or_fault("read log records", &self.path)?;
         let mut rows = rows.iter().map(|((_, key), record)| (key, record)).peekable();
+
         for found in records {
             let (key, record) = found.or_fault("read log records", &self.path)?;
             let mut newer = None;
@@ -249,6 +255,7 @@ impl View {
                 return Ok(());
             }
         }
+
         for (row, record) in rows {
             if visit(row.as_slice(), record)?.is_break() {
                 break;

@@ -26,6 +26,7 @@ pub(super) fn encode(changes: &[Change]) -> Option<Vec<u8>> {
     if bytes > BYTES_MAX {
         return None;
     }
+
     let mut batch = Vec::with_capacity(bytes);
     for change in changes {
         let Change::Put { table, key, record } = change else { return None };

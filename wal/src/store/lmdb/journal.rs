@@ -161,6 +161,7 @@ fn whole(half: &[Option<Sector<'_>>]) -> Vec<(u64, Vec<u8>)> {
         if !follows || !parts.iter().enumerate().all(is_part) {
             break;
         }
+
         let body = parts.iter().flatten().flat_map(|part| part.body).copied().collect();
         batches.push((first.batch, body));
         rest = behind;

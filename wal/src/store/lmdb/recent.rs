@@ -119,6 +119,7 @@ impl Recent {
         let state = self.state.lock();
         let view = base.view()?;
         let checkpointed = view.checkpointed()?.map_or(0, |checkpoint| checkpoint.last);
+
         let mut rows = Rows::new();
         let keys = (table, *from)..=(table, *to);
         for generation in state.checkpointing.as_deref().into_iter().chain([&state.new]) {
