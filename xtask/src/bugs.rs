@@ -66,7 +66,8 @@ impl BugsPlan {
         }
         match Fixture::open(root).and_then(|fixture| try_all(&fixture, &chosen)) {
             Ok(survived) => {
-                let (all, caught) = (chosen.len(), chosen.len() - survived.len());
+                let all = chosen.len();
+                let caught = all - survived.len();
                 println!("bugs: caught={caught} of={all} survived=[{}]", survived.join(","));
                 survived.is_empty()
             }

@@ -69,7 +69,7 @@ pub(crate) fn print_other_steps() {
 /// Runs the steps in their lanes, and prints a table of their results.
 fn run_steps(runner: Runner, steps: &[&Step]) -> Vec<Finished> {
     let run_lane = |lane| {
-        let mut steps = Vec::from_iter(steps.iter().filter(|step| step.lane == lane));
+        let mut steps: Vec<_> = steps.iter().filter(|step| step.lane == lane).collect();
         // The steps of every run go first, because the others may run out of time.
         steps.sort_by_key(|step| step.takes_turns());
         steps.into_iter().for_each(|step| runner.run(step));

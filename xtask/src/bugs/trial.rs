@@ -73,6 +73,7 @@ fn simulate(
         command.args(["--seed", &seed.to_string()]).args(what);
         Run::start(command, fixture, &format!("{}-{seed}", expected.bug), bug)
     };
+
     let at_once = available_parallelism().map_or(1, usize::from);
     let mut others = Vec::new();
     let all: Vec<u64> = (1..=seeds).collect();
@@ -95,7 +96,9 @@ fn simulate(
             }
         }
     }
-    let other = others.first().map_or_else(String::new, |it| format!("; instead: {}", shown(it)));
+
+    let other =
+        others.first().map_or_else(String::new, |finding| format!("; instead: {}", shown(finding)));
     Ok(Err(format!("no matching finding in {seeds} seeds{other}")))
 }
 

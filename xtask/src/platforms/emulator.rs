@@ -63,10 +63,12 @@ impl Emulator {
         }
         fs::create_dir(&self.directory).map_err(cannot_prepare)?;
         output(self.command("rdb").args(["dev", "certs", "arm", "--data-dir", "."]))?;
+
         let mut free = PORTS.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
         let mut next_port = || free.next().ok_or_else(|| format!("no port in {PORTS:?} is free"));
         let client_port = next_port()?;
         let peer_port = next_port()?;
+
         // qemu cannot map as much as the default size.
         let config = format!(
             r#"node.name = "arm"

@@ -125,7 +125,8 @@ fn quoted(cell: &str) -> Vec<String> {
 /// Whether the text is an id such as `K2` or `TTL-1`.
 fn is_id(text: &str) -> bool {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_uppercase());
-    let (capitals, digits) = (text.len() - rest.len(), rest.trim_start_matches('-'));
+    let capitals = text.len() - rest.len();
+    let digits = rest.trim_start_matches('-');
     let has_family = capitals > 0 && (capitals <= 3 || rest.starts_with('-'));
     has_family && !digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit())
 }

@@ -55,7 +55,7 @@ fn compare(
 
 /// Returns the text under the heading `## title`, which is empty if there is no such heading.
 fn section<'a>(page: &'a str, title: &str) -> &'a str {
-    page.split("\n## ").find(|it| it.lines().next() == Some(title)).unwrap_or_default()
+    page.split("\n## ").find(|section| section.lines().next() == Some(title)).unwrap_or_default()
 }
 
 /// Returns `setting a.b with default c` for each entry of the `settings!` macro, which has the
@@ -64,7 +64,8 @@ fn settings(code: &str) -> BTreeSet<String> {
     let table = code.split("settings! {").nth(1).and_then(|rest| rest.split("\n}").next());
     let entries = table.unwrap_or_default().split(";\n").filter_map(|entry| {
         let quoted = quoted(entry);
-        let (group, key) = (quoted.first()?, quoted.get(1)?);
+        let group = quoted.first()?;
+        let key = quoted.get(1)?;
         let default = entry.split("Some(\"").nth(1).and_then(|rest| rest.split('"').next());
         Some(setting(group, key, default))
     });

@@ -36,7 +36,7 @@ pub(crate) fn check(metadata: &Value, texts: &[Text], findings: &mut Vec<Finding
 fn has_tests(source: &str) -> bool {
     source
         .lines()
-        .any(|line| ["#[test]", "#[tokio::test"].iter().any(|it| line.trim().starts_with(it)))
+        .any(|line| ["#[test]", "#[tokio::test"].iter().any(|mark| line.trim().starts_with(mark)))
 }
 
 /// Whether a doc comment has a code block that is not marked as plain text.
