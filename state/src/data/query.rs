@@ -5,7 +5,7 @@ use api::limits::{ETCD_WRITE_RESULT_BYTES_MAX, TXN_OPS_HARD_MAX, TXN_RESULT_BYTE
 use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
-use api::{CollectionId, RowKind, ShardId};
+use api::{CollectionId, RowKind, ShardId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 
@@ -36,11 +36,7 @@ impl View {
     }
 
     fn serve(&self, Query { collection, shards, read }: &Query) -> Result<Reply, Failed> {
-        let mut served = Vec::new();
-        for shard in shards.iter() {
-            let record = Shard::read(&self.tables, &self.txn, shard)?.filter(Shard::is_served);
-            served.extend(record.map(|record| (shard, record.sequence)));
-        }
+        let served = self.served_shards(*shards)?;
         let &(first, _) = served.first().ok_or(QueryError::NotOwner)?;
         if self.fence(*collection)?.is_some() {
             return Err(QueryError::Dropping.into());
@@ -114,6 +110,16 @@ impl View {
             revision: metadata.map_or(0, |metadata| metadata.revision),
             found,
         })
+    }
+
+    /// Returns those of `shards` that this group serves, each with its sequence.
+    fn served_shards(&self, shards: ShardSet) -> Result<Vec<(ShardId, u64)>, Fault> {
+        let mut served = Vec::new();
+        for shard in shards.iter() {
+            let record = Shard::read(&self.tables, &self.txn, shard)?.filter(Shard::is_served);
+            served.extend(record.map(|record| (shard, record.sequence)));
+        }
+        Ok(served)
     }
 
     fn stats(&self, collection: CollectionId, shards: &[(ShardId, u64)]) -> Result<Stats, Fault> {

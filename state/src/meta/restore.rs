@@ -75,20 +75,7 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             changes.push(MetaChange::Topology);
         }
         Restore::Collections { next, collections } => {
-            state.next_collection = state.next_collection.max(CollectionId(*next));
-            state.config.0 += 1;
-            changes.push(MetaChange::Counters);
-            for backup::Collection { name, id, indexed } in collections {
-                let collection = Collection {
-                    id: CollectionId(*id),
-                    dropping: false,
-                    indexed: *indexed,
-                    settings: Settings::default(),
-                    quota_bytes: None,
-                };
-                Arc::make_mut(&mut state.collections).insert(name.as_str().into(), collection);
-                changes.push(MetaChange::Collection(name.as_str().into()));
-            }
+            changes = add_collections(state, CollectionId(*next), collections);
         }
         Restore::Settings(all) => {
             changes = configure(state, all, |collection, settings| collection.settings = settings);
@@ -135,6 +122,30 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     }
 
     Step { outcome: Outcome::bare(Verdict::Done, state.config.0), changes }
+}
+
+/// Adds a backup's collections, and reserves the ids below `next`.
+fn add_collections(
+    state: &mut MetaState,
+    next: CollectionId,
+    collections: &[backup::Collection],
+) -> Vec<MetaChange> {
+    state.next_collection = state.next_collection.max(next);
+    state.config.0 += 1;
+
+    let mut changes = vec![MetaChange::Counters];
+    for backup::Collection { name, id, indexed } in collections {
+        let collection = Collection {
+            id: CollectionId(*id),
+            dropping: false,
+            indexed: *indexed,
+            settings: Settings::default(),
+            quota_bytes: None,
+        };
+        Arc::make_mut(&mut state.collections).insert(name.as_str().into(), collection);
+        changes.push(MetaChange::Collection(name.as_str().into()));
+    }
+    changes
 }
 
 /// Gives each of the named collections its value.
