@@ -45,7 +45,8 @@ impl StepBudget {
 
     /// Counts one row of this size.
     pub(super) fn spend(&mut self, bytes: u64) {
-        (self.rows, self.bytes) = (self.rows.saturating_sub(1), self.bytes.saturating_sub(bytes));
+        self.rows = self.rows.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(bytes);
     }
 }
 

@@ -185,7 +185,8 @@ impl Mutation<'_, '_> {
             return Ok(Outcome::bare(Verdict::Compacted, metadata.compacted));
         }
         if revision >= metadata.compacted {
-            (metadata.compacted, metadata.was_compacted) = (revision, true);
+            metadata.compacted = revision;
+            metadata.was_compacted = true;
         }
         self.finish().map(|_| Outcome::bare(Verdict::Done, self.revision()))
     }

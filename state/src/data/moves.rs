@@ -136,8 +136,9 @@ pub(crate) fn step(
         };
         for number in shards.iter() {
             let shard = rows.shards.get(txn, number)?.get_or_insert_default();
-            (shard.state, shard.epoch, shard.last_migration) =
-                (state, shard.epoch.max(epoch), id.0);
+            shard.state = state;
+            shard.epoch = shard.epoch.max(epoch);
+            shard.last_migration = id.0;
         }
     }
 

@@ -214,7 +214,8 @@ impl<'t> Planner<'t> {
                 new.value = Bytes::copy_from_slice(row.value);
             }
             if keep.lifetime {
-                (new.expiry_ms, new.lease) = (row.attributes.expiry_ms, row.attributes.lease());
+                new.expiry_ms = row.attributes.expiry_ms;
+                new.lease = row.attributes.lease();
             }
         }
 
@@ -241,7 +242,8 @@ impl<'t> Planner<'t> {
 
     /// Counts one row towards the limits of a transaction.
     fn charge(&mut self, bytes: u64) -> Result<(), Stop> {
-        (self.rows, self.bytes) = (self.rows + 1, self.bytes + bytes);
+        self.rows += 1;
+        self.bytes += bytes;
         let fits = self.rows <= TXN_ROWS_MAX && self.bytes <= TXN_CHANGED_BYTES_MAX;
         fits.then_some(()).ok_or(Stop::Rejected(Verdict::TooLarge, 0))
     }

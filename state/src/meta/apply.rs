@@ -127,7 +127,8 @@ fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Ste
     let mut changes: Vec<_> = parts.into_iter().map(MetaChange::Auth).collect();
     if state.auth.switch.is_some() && !state.topology.auth_enabled {
         let topology = Arc::make_mut(&mut state.topology);
-        (topology.auth_enabled, topology.version) = (true, topology.version + 1);
+        topology.auth_enabled = true;
+        topology.version += 1;
         changes.push(MetaChange::Topology);
     }
     Step { outcome: AuthResult { verdict, auth_version: state.auth.version() }.into(), changes }

@@ -71,7 +71,8 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     match step {
         Restore::Begin(id) => {
             let topology = Arc::make_mut(&mut state.topology);
-            (topology.restoring, topology.version) = (Some(*id), topology.version + 1);
+            topology.restoring = Some(*id);
+            topology.version += 1;
             changes.push(MetaChange::Topology);
         }
         Restore::Collections { next, collections } => {
@@ -115,8 +116,10 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
         }
         Restore::Finish(switch) => {
             let topology = Arc::make_mut(&mut state.topology);
-            (auth.switch, topology.auth_enabled) = (*switch, switch.is_some());
-            (topology.restoring, topology.version) = (None, topology.version + 1);
+            auth.switch = *switch;
+            topology.auth_enabled = switch.is_some();
+            topology.restoring = None;
+            topology.version += 1;
             changes.extend([MetaChange::Topology, MetaChange::Auth(AuthPart::Switch)]);
         }
     }

@@ -395,7 +395,9 @@ impl RowTable {
     pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         self.prepare_views(txn)?;
 
-        (self.work, self.index_changes, self.count_changes) = (0, 0, 0);
+        self.work = 0;
+        self.index_changes = 0;
+        self.count_changes = 0;
         self.loose = loose::LoosePages::default();
         self.blobs = BlobWriter::default();
         let rows = self.tables.rows.stat(txn).or_fault("measure rows", self.tables.path())?;
