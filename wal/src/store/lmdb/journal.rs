@@ -99,12 +99,14 @@ impl Journal {
 
     /// Continues in the other half, which must be checkpointed.
     pub(super) fn rotate(&mut self) {
-        (self.half, self.free) = (1 - self.half, 0);
+        self.half = 1 - self.half;
+        self.free = 0;
     }
 
     /// Continues from the start. Both halves must be checkpointed.
     pub(super) fn rewind(&mut self) {
-        (self.half, self.free) = (0, 0);
+        self.half = 0;
+        self.free = 0;
     }
 }
 
