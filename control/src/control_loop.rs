@@ -87,7 +87,8 @@ enum Events {
 impl ControlLoop {
     /// A loop that runs while this node leads the group, and ends when the group stops.
     pub(crate) fn on_leader(cluster: &Cluster, group: &Group) -> Self {
-        let (leadership, meta) = (group.leadership.clone(), cluster.watch_meta().ok());
+        let leadership = group.leadership.clone();
+        let meta = cluster.watch_meta().ok();
         let events = Events::Leader { me: cluster.me, group: group.gid, leadership, meta };
         Self { events, first_backoff: LEADER_BACKOFF, ..Self::every(LEADER_POLL_INTERVAL) }
     }
@@ -100,7 +101,8 @@ impl ControlLoop {
     /// A loop that runs on every replica at this interval, and ends when the group stops. While it
     /// is parked, it runs only after the state or the leader has changed.
     pub(crate) fn on_apply(group: &Group, interval: Duration) -> Self {
-        let (applied, leadership) = (group.applied.clone(), group.leadership.clone());
+        let applied = group.applied.clone();
+        let leadership = group.leadership.clone();
         Self {
             events: Events::Applied { applied, leadership, spacing: interval },
             ..Self::every(interval)

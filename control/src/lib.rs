@@ -74,18 +74,17 @@ impl Control {
     pub fn new(node: Arc<Node>, nonce: u64) -> Arc<Self> {
         let router = Arc::new(Router::new(Arc::clone(&node), nonce));
         let spools = Arc::new(Spools::new(Arc::clone(&node)));
-        let (auth, feeds, counts, renewals, maintenance_warnings) = Default::default();
         Arc::new_cyclic(|this| Self {
             node,
             router,
-            auth,
+            auth: AuthState::default(),
             spools,
             scheduler: OnceLock::new(),
             ticket: Arc::default(),
-            feeds,
-            counts,
-            renewals,
-            maintenance_warnings,
+            feeds: Arc::default(),
+            counts: RecentCounts::default(),
+            renewals: Renewals::default(),
+            maintenance_warnings: MaintenanceWarnings::default(),
             reporter: Arc::default(),
             this: this.clone(),
         })

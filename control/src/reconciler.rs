@@ -55,7 +55,8 @@ impl Reconciler<'_> {
     /// Runs the three loops whenever this node leads the group.
     pub(crate) async fn run(self) {
         let on_leader = || ControlLoop::on_leader(self.cluster, self.group);
-        let (assigned, indexed) = (AtomicU64::new(0), AtomicU64::new(0));
+        let assigned = AtomicU64::new(0);
+        let indexed = AtomicU64::new(0);
         let decide = || async { self.assign(&assigned).await?.or_else(self.fence()).await };
         tokio::join!(
             biased;
@@ -69,7 +70,8 @@ impl Reconciler<'_> {
     /// Takes ownership of the shards that the map assigns to this group without a move. `assigned`
     /// caches the last config version in which there were none.
     async fn assign(&self, assigned: &AtomicU64) -> StepResult {
-        let (view, gid) = (self.cluster.meta()?, self.group.gid);
+        let view = self.cluster.meta()?;
+        let gid = self.group.gid;
         if view.config.0 == assigned.load(Relaxed)
             || view.topology.group_state(gid) == Some(GroupState::Closing)
         {
@@ -88,7 +90,8 @@ impl Reconciler<'_> {
             return Ok(Step::Again);
         }
         lifecycle::prepare(self.group, &view).await?;
-        let shards = Vec::from_iter(missing.iter().filter(|it| it.1 == epoch).map(|it| it.0));
+        let shards: Vec<_> =
+            missing.iter().filter(|(_, other)| *other == epoch).map(|(shard, _)| *shard).collect();
         tracing::info!(group = %self.group.gid, shards = shards.len(), "taking over shards");
         self.group.take_step(Content::Assign { epoch, shards }).await?;
         CrashPoint::ShardsTaken.reached();

@@ -26,14 +26,17 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Asks all other nodes at once, except those that are known to be down.
 pub(crate) async fn collect(node: &Node, topic: Topic) -> Vec<PeerReport> {
     let Some(cluster) = node.member.get() else { return Vec::new() };
-    let (view, limit) = (cluster.view(), REPORT_TIMEOUT + 3 * cluster.round_trip());
+    let view = cluster.view();
+    let limit = REPORT_TIMEOUT + 3 * cluster.round_trip();
     // A wiped node has two ids for a while, and the later one counts.
-    let ids = BTreeMap::from_iter(view.nodes.iter().map(|(id, member)| (&member.name, *id)));
+    let ids: BTreeMap<_, _> = view.nodes.iter().map(|(id, member)| (&member.name, *id)).collect();
     let others = ids.into_iter().filter(|(name, _)| **name != cluster.name(cluster.me));
-    let reports = Vec::from_iter(others.map(|(name, id)| async move {
-        let body = timeout(limit, ask(cluster, id, topic)).await.ok().flatten();
-        PeerReport { node: name.clone(), body }
-    }));
+    let reports: Vec<_> = others
+        .map(|(name, id)| async move {
+            let body = timeout(limit, ask(cluster, id, topic)).await.ok().flatten();
+            PeerReport { node: name.clone(), body }
+        })
+        .collect();
     join_all(reports).await
 }
 
@@ -66,8 +69,8 @@ impl Monitoring for MonitoringService {
     ) -> Result<Response<ReportResponse>, Status> {
         // This needs no open group, so a node that started without a quorum reports too.
         let no_cluster = || Status::failed_precondition("node has no cluster yet");
-        let (cluster, name) =
-            (self.node.member.get().ok_or_else(no_cluster)?, peer_name(&request)?);
+        let cluster = self.node.member.get().ok_or_else(no_cluster)?;
+        let name = peer_name(&request)?;
         let route = request.get_ref().route.as_ref();
         check_route(cluster, route, &name.0).map_err(Status::permission_denied)?;
         let topic = match request.get_ref().topic() {

@@ -39,8 +39,10 @@ impl Control {
             BackupService { spools: Arc::clone(&self.spools), ticket: Arc::clone(&self.ticket) };
         let backup = BackupServer::new(backup).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let sharding = ShardingServer::new(ShardingService(Arc::clone(&self.node)));
-        let (node, reporter) = (Arc::clone(&self.node), Arc::clone(&self.reporter));
-        let monitoring = MonitoringServer::new(MonitoringService { node, reporter });
+        let monitoring = MonitoringServer::new(MonitoringService {
+            node: Arc::clone(&self.node),
+            reporter: Arc::clone(&self.reporter),
+        });
         let control = Arc::clone(self);
         let on_open = move |cluster: &Arc<Cluster>, adopted: Adopted| {
             let node = Arc::clone(&control.node);
@@ -60,7 +62,8 @@ impl Control {
     async fn run_node_loops(self: Arc<Self>, cluster: Arc<Cluster>) {
         let Self { node, router, .. } = &*self;
         let reconcile = |gid| {
-            let (cluster, router) = (Arc::clone(&cluster), Arc::clone(router));
+            let cluster = Arc::clone(&cluster);
+            let router = Arc::clone(router);
             node.spawn(async move {
                 ReplicaReconciler { router: &router, cluster: &cluster, gid }.run().await;
             });
@@ -90,7 +93,10 @@ impl Control {
         group: Arc<Group>,
         adopted: Adopted,
     ) {
-        let (router, cluster, group, adopted) = (&*self.router, &*cluster, &group, &adopted);
+        let router = &*self.router;
+        let cluster = &*cluster;
+        let group = &group;
+        let adopted = &adopted;
         let mover = Mover { router, cluster, group }.run();
         let reconcile = async {
             if group.gid == GroupId::META {
@@ -118,7 +124,8 @@ impl Control {
             // No shard has an owner until the bootstrap is applied.
             drop(meta.wait_for(|meta| meta.cluster().is_some()).await);
             // All initial members vote at first, but `cluster.replicas` may ask for fewer.
-            let (state, until) = (Arc::clone(&meta.borrow()), Instant::now() + CATCH_UP_TIMEOUT);
+            let state = Arc::clone(&meta.borrow());
+            let until = Instant::now() + CATCH_UP_TIMEOUT;
             let is_new = !adopted.founded && self.node.learn_from(cluster, &state).await.is_ok();
             let is_settling = || !overview::of(&self.node, cluster).steps.is_empty();
             while is_new && Instant::now() < until && is_settling() {

@@ -27,7 +27,8 @@ pub(crate) async fn change(
     call: Call,
     change: Change,
 ) -> Result<Changed, RequestError> {
-    let (cluster, end) = (router.node.cluster()?, Instant::now() + call.timeout);
+    let cluster = router.node.cluster()?;
+    let end = Instant::now() + call.timeout;
     router.require_version(&cluster, change.cluster_version(), call.timeout).await?;
     let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
     let (outcome, _) = router.meta_write(&cluster, call, change.clone()).await?;
@@ -35,12 +36,14 @@ pub(crate) async fn change(
         return Err(change.to_error(outcome.verdict));
     }
     let propagation = PROPAGATION_TIMEOUT + 3 * cluster.round_trip();
-    let (version, end) = (outcome.auth_version, end.min(Instant::now() + propagation));
+    let version = outcome.auth_version;
+    let end = end.min(Instant::now() + propagation);
     let nodes = cluster.view().nodes.clone();
     let polls =
         nodes.keys().map(|id| timeout_at(end, has_auth_version(router, &cluster, *id, version)));
     let results = nodes.values().zip(join_all(polls).await);
-    let unconfirmed = results.filter(|(_, has)| *has != Ok(true)).map(|it| it.0.name.clone());
+    let unconfirmed =
+        results.filter(|(_, has)| *has != Ok(true)).map(|(member, _)| member.name.clone());
     Ok(Changed { version, unconfirmed: unconfirmed.collect() })
 }
 

@@ -86,9 +86,11 @@ impl AuthState {
 
 /// Periodically catches up with the meta group while auth is enabled, and reports used tokens.
 pub(crate) async fn run(control: &Control, cluster: &Cluster) {
-    let (auth, started) = (&control.auth, Instant::now());
+    let auth = &control.auth;
+    let started = Instant::now();
     let step = || async {
-        let (as_of, is_on) = (Instant::now(), cluster.topology().auth_enabled);
+        let as_of = Instant::now();
+        let is_on = cluster.topology().auth_enabled;
         let contact = *auth.contact.lock();
         let latency = ROUND_TRIPS * cluster.round_trip();
         let is_fresh = match (contact, cluster.group(GroupId::META)) {

@@ -54,7 +54,8 @@ pub(super) struct Timeouts {
 
 impl Timeouts {
     pub(super) fn of(node: &Node) -> Self {
-        let (round_trip, ms) = (node.peers.round_trips().cluster, Duration::from_millis);
+        let round_trip = node.peers.round_trips().cluster;
+        let ms = Duration::from_millis;
         // A view must also last while the other groups confirm, and until the copy request arrives.
         let step = ms(2_000) + (HOLD_TRIPS + 2) * round_trip;
         Self {
@@ -82,7 +83,8 @@ impl Control {
         call: Call,
         format_max: u8,
     ) -> Result<Backup, RequestError> {
-        let (cluster, deadline) = (self.node.cluster()?, Instant::now() + call.timeout);
+        let cluster = self.node.cluster()?;
+        let deadline = Instant::now() + call.timeout;
         cluster.check_supported(version::BACKUPS)?;
         self.router.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
         let mut failure = retryable_error("timed out");
@@ -111,7 +113,8 @@ impl Control {
         if groups.is_empty() {
             return Err(RequestError::NoGroups);
         }
-        let leader_of = |&gid| Ok((gid, leader(cluster, gid).map_err(|it| group_error(gid, &it))?));
+        let leader_of =
+            |&gid| Ok((gid, leader(cluster, gid).map_err(|status| group_error(gid, &status))?));
         let leaders = groups.iter().map(leader_of).collect::<Result<_, RequestError>>()?;
         let id = BackupId(self.node.world.entropy.id());
         let attempt = Attempt { control: self, cluster, id, leaders };
@@ -163,7 +166,8 @@ impl Control {
         Spool { group, node }: Spool,
         offset: u64,
     ) -> Result<Bytes, RequestError> {
-        let (cluster, node) = (self.node.cluster()?, NodeId(node));
+        let cluster = self.node.cluster()?;
+        let node = NodeId(node);
         // Route by the meta group, which every node has. The node may have lost its replica of the
         // data group since the cut.
         let route = Some(cluster.route(GroupId::META, node));
@@ -191,8 +195,12 @@ impl Attempt<'_> {
     ) -> Result<(), RequestError> {
         let Self { control, cluster, id, leaders } = self;
         let take = |(&gid, &leader): (&GroupId, &NodeId)| {
-            let (route, id) = (Some(cluster.route(gid, leader)), id.0.to_vec().into());
-            let request = peer::CutRequest { route, id, step: step.into(), ..request(gid) };
+            let request = peer::CutRequest {
+                route: Some(cluster.route(gid, leader)),
+                id: id.0.to_vec().into(),
+                step: step.into(),
+                ..request(gid)
+            };
             let taken = async move {
                 if leader == cluster.me {
                     let group = cluster.group(gid).map_err(unavailable)?;
@@ -202,7 +210,7 @@ impl Attempt<'_> {
             };
             async move { bounded(&control.node, taken).await.map_err(|why| group_error(gid, &why)) }
         };
-        let steps = Vec::from_iter(leaders.iter().map(take));
+        let steps: Vec<_> = leaders.iter().map(take).collect();
         join_all(steps).await.into_iter().collect()
     }
 }

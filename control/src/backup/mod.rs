@@ -107,7 +107,7 @@ pub(crate) async fn release(spools: &Spools, id: BackupId) {
     spool::release(spools, id);
     let Ok(cluster) = &spools.node.cluster() else { return };
     let release = |node: &NodeId| release_on(spools, id, *node);
-    let releases = Vec::from_iter(cluster.view().peers.keys().map(release));
+    let releases: Vec<_> = cluster.view().peers.keys().map(release).collect();
     join_all(releases).await;
 }
 

@@ -123,7 +123,8 @@ impl Control {
             let end = Some(load.end(sequence, times.at(clock_ms(cluster)?, load.shards)));
             load.queue(Part { time_ms, end, ..Part::default() });
             load.flush().await?;
-            let epoch = meta.shards_of(load.gid).first().map(|it| it.1).unwrap_or_default();
+            let epoch =
+                meta.shards_of(load.gid).first().map(|(_, epoch)| *epoch).unwrap_or_default();
             let activate = Content::Move(MOVE, MoveOp::Activate(epoch));
             if self.send(cluster, load.gid, activate).await? != u64::MAX {
                 return Err(format!("group {} has not received all its parts", load.gid));
@@ -207,9 +208,17 @@ impl Control {
         }
         let imported =
             self.send(cluster, gid, Content::Move(MOVE, MoveOp::Receive(shards))).await?;
-        let (unsent, floors_ms, sequences, counts) = Default::default();
-        let sender = PartSender::new(self.shared(), Arc::clone(cluster), gid);
-        Ok(Load { gid, shards, parts: 0, imported, unsent, sender, floors_ms, sequences, counts })
+        Ok(Load {
+            gid,
+            shards,
+            parts: 0,
+            imported,
+            unsent: Vec::new(),
+            sender: PartSender::new(self.shared(), Arc::clone(cluster), gid),
+            floors_ms: [0; 2],
+            sequences: BTreeMap::new(),
+            counts: BTreeMap::new(),
+        })
     }
 
     /// Commits a step in the meta group, and waits until this node has applied it. The verdict is
@@ -287,18 +296,22 @@ async fn retry<T>(gid: GroupId, call: impl AsyncFn() -> Result<T, Status>) -> Re
 
 fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore> {
     let next = manifest.next_collection;
-    let collections = |some: &[_]| Restore::Collections { next, collections: some.to_vec() };
-    let settings = Vec::from_iter(extension.into_iter().flat_map(|it| it.settings.clone()));
-    let quotas = Vec::from_iter(extension.into_iter().flat_map(|added| added.quotas.clone()));
-    let roles = Vec::from_iter(manifest.roles.clone());
-    let certificates = Vec::from_iter(manifest.certificates.clone());
+    let collections = |chunk: &[_]| Restore::Collections { next, collections: chunk.to_vec() };
+    let settings: Vec<_> = extension.into_iter().flat_map(|added| added.settings.clone()).collect();
+    let quotas: Vec<_> = extension.into_iter().flat_map(|added| added.quotas.clone()).collect();
+    let roles: Vec<_> = manifest.roles.clone().into_iter().collect();
+    let certificates: Vec<_> = manifest.certificates.clone().into_iter().collect();
     let mut steps = vec![collections(&[])];
     steps.extend(manifest.collections.chunks(ITEMS_PER_ENTRY).map(collections));
-    steps.extend(settings.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Settings(it.to_vec())));
-    steps.extend(quotas.chunks(ITEMS_PER_ENTRY).map(|some| Restore::Quotas(some.to_vec())));
-    steps.extend(roles.chunks(ROLES_PER_ENTRY).map(|it| Restore::Roles(it.to_vec())));
-    steps.extend(manifest.tokens.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Tokens(it.to_vec())));
-    steps.extend(certificates.chunks(ITEMS_PER_ENTRY).map(|it| Restore::Certificates(it.to_vec())));
+    steps.extend(settings.chunks(ITEMS_PER_ENTRY).map(|chunk| Restore::Settings(chunk.to_vec())));
+    steps.extend(quotas.chunks(ITEMS_PER_ENTRY).map(|chunk| Restore::Quotas(chunk.to_vec())));
+    steps.extend(roles.chunks(ROLES_PER_ENTRY).map(|chunk| Restore::Roles(chunk.to_vec())));
+    steps.extend(
+        manifest.tokens.chunks(ITEMS_PER_ENTRY).map(|chunk| Restore::Tokens(chunk.to_vec())),
+    );
+    steps.extend(
+        certificates.chunks(ITEMS_PER_ENTRY).map(|chunk| Restore::Certificates(chunk.to_vec())),
+    );
     let users = extension.into_iter().flat_map(|extension| extension.users.chunks(ITEMS_PER_ENTRY));
     steps.extend(users.map(|users| Restore::Users(users.to_vec())));
     steps
@@ -322,7 +335,10 @@ impl Load {
         let shards = self.shards;
         let is_own = |end: &&End| end.sequences.iter().all(|(shard, _)| shards.contains(*shard));
         part.end.iter().filter(is_own).for_each(|end| self.add(end));
-        let rows = part.rows.iter().filter(|it| it.place().is_some_and(|it| shards.contains(it.0)));
+        let rows = part
+            .rows
+            .iter()
+            .filter(|row| row.place().is_some_and(|(shard, ..)| shards.contains(shard)));
         let requests = part.requests.iter().filter(|(header, _)| shards.contains(header.shard));
         let piece = Part {
             time_ms: part.time_ms,

@@ -92,7 +92,8 @@ pub(super) async fn take_step(
     group: Arc<Group>,
     request: peer::CutRequest,
 ) -> Result<(), Status> {
-    let (key, views) = ((id(&request.id)?, group.gid), &spools.views);
+    let key = (id(&request.id)?, group.gid);
+    let views = &spools.views;
     let timed_out = || unavailable("timed out waiting for the other groups");
     let timeouts = Timeouts::of(&spools.node);
     match request.step() {
@@ -114,8 +115,10 @@ pub(super) async fn take_step(
             Ok(())
         }
         Step::Confirm => {
-            let taken =
-                views.lock().get_mut(&key).map(|it| (it.view.applied_index(), it.hold.take()));
+            let taken = views
+                .lock()
+                .get_mut(&key)
+                .map(|held| (held.view.applied_index(), held.hold.take()));
             let (index, _hold) = taken.ok_or_else(timed_out)?;
             let read = group.reader.read_index(false, timeouts.step).await.map_err(unavailable)?;
             let is_unchanged = read.index <= index.map_err(unavailable)?;
@@ -142,7 +145,8 @@ fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
     let competes = |key: &Key, spool: &Spool| key.1 == group.gid && spool.etcd_slot.is_none();
     open.retain(|key, spool| !competes(key, spool) || !spool.is_read.load(Ordering::Relaxed));
     let others = open.iter().filter(|(key, spool)| competes(key, spool));
-    let others = Vec::from_iter(others.map(|(key, it)| (it.read_at.lock().elapsed(), key.0)));
+    let others: Vec<_> =
+        others.map(|(key, spool)| (spool.read_at.lock().elapsed(), key.0)).collect();
     drop(open);
     if others.len() >= BACKUPS_MAX {
         let abandoned = others.iter().max().filter(|(idle, _)| *idle > ABANDONED_AFTER);
@@ -159,7 +163,7 @@ fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
 
 /// Drops this node's spools of a backup, which stops their copies and frees their slots.
 pub(super) fn release(spools: &Spools, id: BackupId) {
-    let open = Vec::from_iter(spools.open.lock().extract_if(.., |key, _| key.0 == id));
+    let open: Vec<_> = spools.open.lock().extract_if(.., |key, _| key.0 == id).collect();
     if !open.is_empty() {
         // Closing a large file is slow.
         tokio::spawn(disk::blocking::run(move || drop(open)));
@@ -221,8 +225,8 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
     let why = loop {
         sleep(POLL_INTERVAL).await;
         let Some(spool) = spool.upgrade() else { return };
-        let (idle, is_read) =
-            (spool.read_at.lock().elapsed(), spool.is_read.load(Ordering::Relaxed));
+        let idle = spool.read_at.lock().elapsed();
+        let is_read = spool.is_read.load(Ordering::Relaxed);
         if is_read && idle > KEEP_AFTER_READ {
             break None;
         } else if idle > BACKUP_IDLE_MAX {
@@ -242,7 +246,8 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
 /// Reads the next complete frames. The result is empty if they are not written yet, and `NotFound`
 /// if they never will be.
 pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Result<Bytes, Status> {
-    let (key, offset) = ((id(&request.id)?, GroupId(request.group)), request.offset);
+    let key = (id(&request.id)?, GroupId(request.group));
+    let offset = request.offset;
     let spool = spools.open.lock().get(&key).cloned().ok_or_else(|| {
         Status::not_found(format!(
             "the spool is gone: the backup was released, or was not read for {BACKUP_IDLE_MAX:?} \
@@ -251,9 +256,9 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
         ))
     })?;
     // A client reads one spool at a time, so keep the backup's other unfinished spools alive too.
-    for (other, it) in spools.open.lock().iter().filter(|(other, _)| other.0 == key.0) {
-        if *other == key || !it.is_read.load(Ordering::Relaxed) {
-            *it.read_at.lock() = Instant::now();
+    for (other, sibling) in spools.open.lock().iter().filter(|(other, _)| other.0 == key.0) {
+        if *other == key || !sibling.is_read.load(Ordering::Relaxed) {
+            *sibling.read_at.lock() = Instant::now();
         }
     }
     let chunk = match &spool.source {

@@ -21,7 +21,9 @@ impl Collections for Control {
         name: String,
         settings: Option<Settings>,
     ) -> Result<Created, RequestError> {
-        let (router, cluster, steps) = (&self.router, &self.node.cluster()?, Steps::new(call));
+        let router = &self.router;
+        let cluster = &self.node.cluster()?;
+        let steps = Steps::new(call);
         let wanted = settings.unwrap_or_else(|| Settings {
             layout: self.node.default_layout(cluster, &name),
             ..Settings::default()
@@ -38,9 +40,11 @@ impl Collections for Control {
             (Verdict::TooLarge, _) => Err(RequestError::TOO_MANY_COLLECTIONS),
             (Verdict::Already, Some(_)) => {
                 router.catch_up_with_meta(cluster, steps.read()).await?;
-                let found =
-                    cluster.meta()?.collection(&name).filter(|it| it.id == created.collection);
-                match found.map(|it| it.settings.layout).filter(|found| *found != layout) {
+                let found = cluster
+                    .meta()?
+                    .collection(&name)
+                    .filter(|found| found.id == created.collection);
+                match found.map(|found| found.settings.layout).filter(|found| *found != layout) {
                     Some(layout) => Err(RequestError::LayoutMismatch { collection: name, layout }),
                     None => Ok(Created { is_new: false, layout, replay }),
                 }
@@ -60,7 +64,7 @@ impl Collections for Control {
         Ok(meta
             .collections
             .iter()
-            .map(|(name, it)| (name.to_string(), it.settings.layout))
+            .map(|(name, collection)| (name.to_string(), collection.settings.layout))
             .collect())
     }
 
@@ -95,8 +99,11 @@ impl Collections for Control {
         for reply in replies {
             if target.layout() == Layout::Ordered {
                 let owner = self.node.cluster()?.meta()?.owner(target.shard(b""));
-                let (term, index) = (reply.term, reply.applied);
-                position = owner.map(|group| LogPosition { group, term, index });
+                position = owner.map(|group| LogPosition {
+                    group,
+                    term: reply.term,
+                    index: reply.applied,
+                });
                 revision = Some(reply.revision);
             }
         }
@@ -110,7 +117,8 @@ impl Collections for Control {
         name: String,
         history: History,
     ) -> Result<Ack, RequestError> {
-        let (cluster, steps) = (&self.node.cluster()?, Steps::new(call));
+        let cluster = &self.node.cluster()?;
+        let steps = Steps::new(call);
         self.router.require_version(cluster, version::COORDINATION, steps.read().timeout).await?;
         let change = CatalogChange::SetHistory { name: name.clone(), history, if_unset: false };
         let (result, replay) = self.router.meta_write(cluster, steps.write(), change).await?;

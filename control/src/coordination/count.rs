@@ -62,10 +62,10 @@ impl RecentCounts {
     /// Removes the newest count that differs from this one only by an earlier start.
     fn take(&self, Count { collection, range, revision, .. }: &Count) -> Option<Remembered> {
         let mut recent = self.0.lock();
-        let index = recent.iter().position(|it| {
-            (Some(it.revision), &it.collection, &it.range.end)
+        let index = recent.iter().position(|earlier| {
+            (Some(earlier.revision), &earlier.collection, &earlier.range.end)
                 == (*revision, collection, &range.end)
-                && it.range.contains(&range.start)
+                && earlier.range.contains(&range.start)
         })?;
         recent.remove(index)
     }

@@ -98,7 +98,8 @@ impl Leases for Control {
         call: Call,
         collection: String,
     ) -> Result<Vec<Lease>, RequestError> {
-        let (steps, mut all) = (Steps::new(call), Vec::<Lease>::new());
+        let steps = Steps::new(call);
+        let mut all = Vec::<Lease>::new();
         loop {
             let read = Read::Leases { after: all.last().map(|lease| lease.id) };
             let page = self.read_ordered(steps.read(), &collection, read).await?;

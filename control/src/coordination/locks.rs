@@ -59,7 +59,8 @@ pub(super) enum Depth {
 
 impl Locks for Control {
     async fn lock(&self, call: Call, request: LockRequest) -> Result<LockState, RequestError> {
-        let (collection, steps) = (request.lock.collection.clone(), Steps::new(call));
+        let collection = request.lock.collection.clone();
+        let steps = Steps::new(call);
         let is_new = matches!(request.lease, LockLease::New(_));
         let lease = match request.lease.clone() {
             LockLease::New(grant) => {
@@ -163,8 +164,10 @@ impl Control {
         request: &LockRequest,
         lease: LeaseId,
     ) -> Result<Transacted, RequestError> {
-        let (key, value) = (request.lock.key(lease), request.value.clone());
-        let (range, relation) = (KeyRange::key(key.clone()), Relation::Equal);
+        let key = request.lock.key(lease);
+        let value = request.value.clone();
+        let range = KeyRange::key(key.clone());
+        let relation = Relation::Equal;
         let operation = Operation::Put { key, value, condition: Condition::Always };
         let txn = Txn {
             compare: vec![Compare { range, relation, operand: Operand::Created(0) }],
@@ -205,7 +208,8 @@ impl Control {
         lease: Granted,
         joined: &Transacted,
     ) -> Result<LockState, RequestError> {
-        let (lock, key) = (&request.lock, request.lock.key(lease.id));
+        let lock = &request.lock;
+        let key = request.lock.key(lease.id);
         let state = |token| LockState {
             lease: lease.id,
             ttl_ms: lease.ttl_ms,
@@ -216,13 +220,15 @@ impl Control {
         // The caller needs time to receive the response, and to renew its lease with the next call.
         let deadline = steps.started
             + (steps.call.timeout * 3 / 4).min(Duration::from_millis(lease.ttl_ms / 3));
-        let (mut token, mut revision) = (None, (!request.wait).then_some(joined.revision));
+        let mut token = None;
+        let mut revision = (!request.wait).then_some(joined.revision);
         loop {
             let queue = self
                 .read_queue(steps, lock, Depth::Children, revision)
                 .await?
                 .ok_or(RequestError::NoSuchLease { id: lease.id })?;
-            let own = queue.contenders.iter().find(|(_, its)| *its == key).map(|(token, _)| *token);
+            let own =
+                queue.contenders.iter().find(|(_, other)| *other == key).map(|(token, _)| *token);
             token = own.or(token.filter(|_| InjectedBug::LockWithoutOwnRow.is_active()));
             let ahead = token
                 .map(|token| queue.contenders.range(..(token, key.clone())).next_back().cloned());
@@ -302,8 +308,8 @@ impl Control {
         mut revision: Option<u64>,
     ) -> Result<Option<Queue>, RequestError> {
         let mut range = KeyRange::prefix(lock.prefix());
-        let (mut contenders, limit) =
-            (BTreeSet::new(), limits::RANGE_ROWS_MAX.try_into().unwrap_or(u32::MAX));
+        let mut contenders = BTreeSet::new();
+        let limit = limits::RANGE_ROWS_MAX.try_into().unwrap_or(u32::MAX);
         loop {
             let read =
                 Read::Rows(RangeRead { range: range.clone(), revision, limit, keys_only: true });

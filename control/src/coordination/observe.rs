@@ -146,7 +146,8 @@ impl Observer {
                 self.events.extend(message.events);
                 continue;
             };
-            let (first, mut is_rewritten) = (self.queue.contenders.first().cloned(), false);
+            let first = self.queue.contenders.first().cloned();
+            let mut is_rewritten = false;
             while let Some(event) = self.events.pop_front_if(|event| event.row.version == revision)
             {
                 if event.kind == EventKind::Put {

@@ -46,7 +46,8 @@ struct Window {
 impl Renewals {
     /// Returns when a renewal in this ordered collection should be proposed.
     pub(super) async fn gather(&self, collection: &str, timeout: Duration) {
-        let (shard, now) = (shard::of_key(collection, b""), Instant::now());
+        let shard = shard::of_key(collection, b"");
+        let now = Instant::now();
         let wait = self.0.lock().entry(shard).or_insert_with(|| Window::new(now)).join(now);
         if let Some((end, full)) = wait.filter(|_| timeout >= TIMEOUT_MIN) {
             let _ended_or_full = timeout_at(end, full.cancelled()).await;
@@ -64,7 +65,8 @@ impl Window {
         if now >= self.end {
             *self = self.next(now);
         }
-        (self.renewals, self.last_arrival) = (self.renewals + 1, now);
+        self.renewals += 1;
+        self.last_arrival = now;
         let full = self.full.clone()?;
         if self.renewals >= RENEWALS_MAX {
             self.end = now;

@@ -20,7 +20,9 @@ pub(crate) async fn run(
     call: Call,
     transaction: &Transaction,
 ) -> Result<Transacted, RequestError> {
-    let (name, txn, steps) = (transaction.collection(), transaction.txn(), Steps::new(call));
+    let name = transaction.collection();
+    let txn = transaction.txn();
+    let steps = Steps::new(call);
     if txn.is_read_only()
         && let Some(transacted) = evaluate(router, &steps, transaction).await?
     {
@@ -29,7 +31,8 @@ pub(crate) async fn run(
     let (executed, target) = router.submit(steps.write(), name, Action::Txn(txn.clone())).await?;
     let outcome = TxnOutcome::decode(&executed.outcome);
     let outcome = outcome.map_err(|_| RequestError::from_outcome(&executed.outcome))?;
-    let (succeeded, revision) = (outcome.succeeded(), outcome.revision);
+    let succeeded = outcome.succeeded();
+    let revision = outcome.revision;
     let results = match TxnResults::without_reading(txn, &outcome) {
         Some(results) => Some(results),
         None => {
@@ -41,7 +44,8 @@ pub(crate) async fn run(
                 .map(|(results, _)| results)
         }
     };
-    let (results, replay) = (results.map(|it| it.results), executed.replay);
+    let results = results.map(|found| found.results);
+    let replay = executed.replay;
     Ok(Transacted { succeeded, revision, results, replay, route: Some(executed.route) })
 }
 
@@ -72,7 +76,8 @@ async fn evaluate(
         match replies.await? {
             Ok(replies) => {
                 let (results, revision) = results_of(replies).ok_or(RequestError::NoGroups)?;
-                let (succeeded, results) = (results.succeeded, Some(results.results));
+                let succeeded = results.succeeded;
+                let results = Some(results.results);
                 return Ok(Some(Transacted {
                     succeeded,
                     revision,

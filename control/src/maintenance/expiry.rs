@@ -102,7 +102,9 @@ fn due(
     now: Duration,
     now_ms: u64,
 ) -> Result<Vec<(Partition, Maintenance)>, Fault> {
-    let (summary, mut served, mut steps) = (view.summary(), Served::new(view), Vec::new());
+    let summary = view.summary();
+    let mut served = Served::new(view);
+    let mut steps = Vec::new();
     let fired = timers.fired(now, clock, |key| summary.lease(key));
     // An expiry that is proposed during an outage would commit ahead of the renewals.
     let commands_max = if clock.is_fresh() { COMMANDS_MAX } else { 0 };

@@ -183,16 +183,17 @@ fn trim(
     let (before_ms, through) = match metadata {
         // These changes are unreachable, and go whatever the bounds are.
         None => (0, 0),
-        Some(it) if oldest.version <= it.trimmed => (0, 0),
-        Some(it) if it.ordered && oldest.version >= it.revision => {
+        Some(metadata) if oldest.version <= metadata.trimmed => (0, 0),
+        Some(metadata) if metadata.ordered && oldest.version >= metadata.revision => {
             let is_due = is_old && cutoff.includes_newest;
-            return is_due.then_some(Maintenance::DiscardHistory(it.revision));
+            return is_due.then_some(Maintenance::DiscardHistory(metadata.revision));
         }
         Some(_) if is_old => (cutoff.before_ms, u64::MAX),
-        Some(it)
-            if oldest.version < it.compacted && oldest.time_ms + COMPACTED_KEPT_MS < now_ms =>
+        Some(metadata)
+            if oldest.version < metadata.compacted
+                && oldest.time_ms + COMPACTED_KEPT_MS < now_ms =>
         {
-            (now_ms - COMPACTED_KEPT_MS, it.compacted - 1)
+            (now_ms - COMPACTED_KEPT_MS, metadata.compacted - 1)
         }
         Some(_) => return None,
     };
@@ -230,10 +231,11 @@ impl Catalog {
         if self.config == meta.config {
             return;
         }
-        let kept =
-            meta.collections.iter().filter(|(_, it)| !it.dropping).filter_map(|(name, it)| {
-                Some((it.id, (Arc::clone(name), it.settings.layout, it.settings.retention()?)))
-            });
+        let live = meta.collections.iter().filter(|(_, collection)| !collection.dropping);
+        let kept = live.filter_map(|(name, collection)| {
+            let settings = &collection.settings;
+            Some((collection.id, (Arc::clone(name), settings.layout, settings.retention()?)))
+        });
         *self = Self {
             config: meta.config,
             next_collection: meta.next_collection,
@@ -243,10 +245,10 @@ impl Catalog {
 
     /// The steps that start or stop the history of hashed collections.
     fn switches(&self, view: &View) -> Result<Vec<(Partition, Maintenance)>, Fault> {
-        let (mut served, mut steps) = (Served::new(view), Vec::new());
-        let hashed = Vec::from_iter(
-            self.kept.iter().filter(|(_, it)| it.1 == Layout::Hashed).map(|it| *it.0),
-        );
+        let mut served = Served::new(view);
+        let mut steps = Vec::new();
+        let hashed = self.kept.iter().filter(|(_, (_, layout, _))| *layout == Layout::Hashed);
+        let hashed: Vec<_> = hashed.map(|(id, _)| *id).collect();
         let shards = if hashed.is_empty() { Vec::new() } else { view.owned_shards()? };
         let wanted =
             hashed.iter().flat_map(|id| shards.iter().map(move |(shard, _)| (*shard, *id)));
@@ -255,9 +257,13 @@ impl Catalog {
             starts.map(|partition| (partition, Maintenance::StartHistory { ordered: false }));
         // A shard may arrive with the history of a collection that this node has not heard of yet.
         let is_unwanted = |id| id < self.next_collection && !self.kept.contains_key(&id);
-        let stops =
-            view.summary().recording().filter(|((_, id), it)| !it.ordered && is_unwanted(*id));
-        for (partition, step) in starts.chain(stops.map(|(it, _)| (it, Maintenance::StopHistory))) {
+        let stops = view
+            .summary()
+            .recording()
+            .filter(|((_, id), metadata)| !metadata.ordered && is_unwanted(*id))
+            .map(|(partition, _)| (partition, Maintenance::StopHistory));
+
+        for (partition, step) in starts.chain(stops) {
             if steps.len() == 2 * COMMANDS_MAX {
                 break;
             } else if served.contains(partition)? {
@@ -269,7 +275,9 @@ impl Catalog {
 
     /// Sums up the history of each collection that has some here.
     fn stored(&self, view: &View) -> Result<BTreeMap<CollectionId, Stored>, Fault> {
-        let (mut served, mut all, mut owned) = (Served::new(view), BTreeMap::new(), None);
+        let mut served = Served::new(view);
+        let mut all = BTreeMap::new();
+        let mut owned = None;
         for ((shard, collection), oldest) in view.summary().oldest_changes() {
             if !served.contains((shard, collection))? {
                 continue;
@@ -286,7 +294,7 @@ impl Catalog {
             let is_ordered = kept.is_some_and(|(_, layout, _)| *layout == Layout::Ordered);
             let parts = if is_ordered { SHARDS.into() } else { owned };
             let new = Stored {
-                retention: kept.map(|it| it.2),
+                retention: kept.map(|(_, _, retention)| *retention),
                 bytes_max,
                 bytes: 0,
                 parts,

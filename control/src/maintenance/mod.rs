@@ -81,7 +81,10 @@ impl Maintainer<'_> {
             return;
         }
         let Ok(meta) = self.cluster.meta() else { return };
-        let Some((name, _)) = meta.collections.iter().find(|(_, it)| it.id == id) else { return };
+        let Some((name, _)) = meta.collections.iter().find(|(_, collection)| collection.id == id)
+        else {
+            return;
+        };
         if self.warnings.waiting_leases.insert(&format!("{name}/{lease}").into()) {
             let collection = &**name;
             tracing::warn!(collection, %lease, "a lease is waiting for disk space to expire");

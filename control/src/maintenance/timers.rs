@@ -53,8 +53,11 @@ impl Timers {
         }
         // The search visits every timer, so it waits until most of them belong to no lease.
         if self.timers.len() > 2 * summary.lease_count() {
-            let gone = self.timers.keys().filter(|key| summary.lease(**key).is_none());
-            Vec::from_iter(gone.copied()).into_iter().for_each(|key| self.remove(key));
+            let gone: Vec<_> =
+                self.timers.keys().copied().filter(|key| summary.lease(*key).is_none()).collect();
+            for key in gone {
+                self.remove(key);
+            }
         }
     }
 

@@ -32,7 +32,8 @@ pub(crate) async fn execute(
     dry_run: bool,
 ) -> Result<AdminResponse, RequestError> {
     let op = request.op();
-    let (cluster, begun) = (router.node.cluster()?, Instant::now());
+    let cluster = router.node.cluster()?;
+    let begun = Instant::now();
     let mut topology = Topology::clone(&*router.topology(&cluster, call.clone()).await?);
     // Refresh the nodes' health, so that a node that was just killed counts as unreachable.
     router.node.greet_all().await;

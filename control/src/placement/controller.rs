@@ -14,9 +14,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Proposes the change until the topology agrees with this node's setting.
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
-    let (node, controller) = (cluster.me, router.node.options.controller);
+    let node = cluster.me;
+    let controller = router.node.options.controller;
     let mut views = cluster.subscribe();
-    while cluster.topology().nodes.get(&node).is_some_and(|it| it.controller != controller) {
+    while cluster.topology().nodes.get(&node).is_some_and(|record| record.controller != controller)
+    {
         drop(views.wait_for(|view| view.topology.cluster_version >= version::NODE_ROLES).await);
         if !matches!(
             router.change(cluster, TopologyChange::Control { node, controller }).await,

@@ -48,10 +48,10 @@ pub(super) enum Next {
 impl Driver<'_> {
     /// Runs the loop, whose steps act only while this node leads the group.
     pub(crate) async fn run(self) {
-        let is_settled = |it: &Placement| {
-            it.settled
-                && it.voters.contains(&self.cluster.me)
-                && it.nodes(|phase| phase == Phase::Waiting).next().is_none()
+        let is_settled = |placement: &Placement| {
+            placement.settled
+                && placement.voters.contains(&self.cluster.me)
+                && placement.nodes(|phase| phase == Phase::Waiting).next().is_none()
         };
         let is_settled =
             || self.cluster.topology().groups.get(&self.group.gid).is_none_or(is_settled);
@@ -87,7 +87,8 @@ impl Driver<'_> {
                 && !topology.is_copying(**node)
                 && self.cluster.is_reachable(**node)
         })?;
-        let (group, to) = (self.group.gid, Some(Phase::Copying));
+        let group = self.group.gid;
+        let to = Some(Phase::Copying);
         Some(TopologyChange::Advance { group, node, id: replica.id, to })
     }
 
@@ -112,7 +113,8 @@ impl Driver<'_> {
                 let nodes: BTreeMap<_, _> = members.iter().filter_map(record).collect();
                 let next = Membership::new(voters, nodes).expect("M5: the topology has all voters");
                 group.handle.append_membership(group.gid, leader, &now, next).await?;
-                let (voters, members) = (names.join(" and "), cluster.names(&members));
+                let voters = names.join(" and ");
+                let members = cluster.names(&members);
                 tracing::info!(group = %group.gid, voters, members, "changed the membership");
                 point.reached();
                 Ok(Step::Again)
@@ -141,7 +143,8 @@ pub(super) fn next(
     placement: &Placement,
     up_to_date: &BTreeSet<NodeId>,
 ) -> Next {
-    let (voting, wanted) = (majority::ids(voters), &placement.voters);
+    let voting = majority::ids(voters);
+    let wanted = &placement.voters;
     // openraft can elect a former voter that does not yet know that its demotion was committed.
     if !voting.contains(&leader) {
         return Next::TransferLeadership(&voting & up_to_date);

@@ -51,7 +51,9 @@ impl Health {
         for (id, member) in topology.members() {
             let Some(peer) = view.peers.get(&id) else { continue };
             let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
-            health.machines.extend(machine.filter(|it| !it.is_empty()).map(|it| (id, it)));
+            health
+                .machines
+                .extend(machine.filter(|machine| !machine.is_empty()).map(|machine| (id, machine)));
             if let Some(hello) = view.hello_response(id) {
                 health.zones.insert(id, hello.zone.parse().ok());
                 health.processes.insert(id, hello.process);
@@ -64,7 +66,7 @@ impl Health {
             }
             let silence = peer.contact.silence(member.incarnation);
             health.away.extend((silence >= AWAY_AFTER).then_some(id));
-            health.dead.extend(replace_after.is_some_and(|it| silence >= it).then_some(id));
+            health.dead.extend(replace_after.is_some_and(|limit| silence >= limit).then_some(id));
         }
         health
     }
@@ -84,7 +86,10 @@ impl Health {
 
     /// Returns whether a majority of the group's settled voters is reachable.
     pub(crate) fn serves(&self, topology: &Topology, group: GroupId) -> bool {
-        topology.groups.get(&group).is_some_and(|it| self.has_majority(&it.settled_voters))
+        topology
+            .groups
+            .get(&group)
+            .is_some_and(|placement| self.has_majority(&placement.settled_voters))
     }
 
     /// Returns whether so many of these voters are dead, wiped or removed that waiting for a

@@ -92,6 +92,6 @@ pub(super) fn reason_to_wait(topology: &Topology, health: &Health, node: NodeId)
         let obstacle = if health.serves(topology, *gid) { "" } else { " (which has no majority)" };
         Some(format!("{missing} group {gid}{obstacle}"))
     });
-    let reasons = Vec::from_iter(reasons);
+    let reasons: Vec<_> = reasons.collect();
     (!reasons.is_empty()).then(|| format!("waiting for {}", reasons.join(", ")))
 }

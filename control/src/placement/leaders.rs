@@ -114,12 +114,15 @@ fn single_transfers(
     layout: &Layout,
     leaders: &BTreeMap<GroupId, NodeId>,
 ) -> Vec<Chain> {
-    let nodes = BTreeMap::from_iter(topology.members().map(|(id, _)| {
-        let first_node = layout.site(id).machine;
-        let leads = layout.colocated(id, leaders.values().copied());
-        let own = leaders.values().filter(|leader| **leader == id).count();
-        (id, (Machine { first_node, leads }, own))
-    }));
+    let nodes: BTreeMap<_, _> = topology
+        .members()
+        .map(|(id, _)| {
+            let first_node = layout.site(id).machine;
+            let leads = layout.colocated(id, leaders.values().copied());
+            let own = leaders.values().filter(|leader| **leader == id).count();
+            (id, (Machine { first_node, leads }, own))
+        })
+        .collect();
     let mut best = BTreeMap::new();
     for (gid, placement) in topology.data_groups() {
         let Some(leader) = leaders.get(&gid) else { continue };
@@ -142,13 +145,14 @@ fn single_transfers(
 /// Searches breadth first for a chain whose first machine leads at least two groups more than its
 /// last. Among the shortest, it picks the one with the largest difference.
 fn shortest_useful_chain(singles: &[Chain]) -> Option<Chain> {
-    let start = |it: &Chain| Chain { from: it.from, to: it.from, transfers: Vec::new() };
-    let (mut chains, mut seen) = (Vec::from_iter(singles.iter().map(start)), BTreeSet::new());
-    let difference = |it: &Chain| it.from.leads.saturating_sub(it.to.leads);
+    let start = |chain: &Chain| Chain { from: chain.from, to: chain.from, transfers: Vec::new() };
+    let mut chains: Vec<_> = singles.iter().map(start).collect();
+    let mut seen = BTreeSet::new();
+    let difference = |chain: &Chain| chain.from.leads.saturating_sub(chain.to.leads);
     while !chains.is_empty() {
-        chains.retain(|it| seen.insert((it.from, it.to)));
-        if chains.iter().any(|it| difference(it) > 1) {
-            return chains.into_iter().min_by_key(|it| Reverse(difference(it)));
+        chains.retain(|chain| seen.insert((chain.from, chain.to)));
+        if chains.iter().any(|chain| difference(chain) > 1) {
+            return chains.into_iter().min_by_key(|chain| Reverse(difference(chain)));
         }
         let longer = chains.iter().flat_map(|chain| {
             singles.iter().filter(|next| next.from == chain.to).map(|next| Chain {

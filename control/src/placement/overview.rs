@@ -25,7 +25,8 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
     let topology = &*newest_topology(cluster, meta);
     let health = Health::observe(node, cluster, topology);
     let future = policy::forecast(topology, &health);
-    let (transfers, owners) = (progress::transfers(meta, &health), meta.owners());
+    let transfers = progress::transfers(meta, &health);
+    let owners = meta.owners();
     let handovers = leaders::named(cluster, &leaders::wanted(cluster, topology, &health));
     let inputs = Inputs {
         cluster,
@@ -37,8 +38,8 @@ pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
         health,
     };
     let removed = topology.nodes.iter().filter(|(_, node)| node.state == State::Removed);
-    let removed =
-        removed.map(|(id, it)| cluster::Removed { name: it.member.name.clone(), node_id: id.0 });
+    let removed = removed
+        .map(|(id, record)| cluster::Removed { name: record.member.name.clone(), node_id: id.0 });
     let groups = topology.groups.iter().map(|(gid, placement)| cluster::Group {
         gid: gid.0,
         leader: node.live_leader(cluster, *gid).map(|id| cluster.name(id)),
@@ -103,10 +104,12 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
     let mut steps = Vec::new();
     for ((gid, from), to) in now.groups.iter().zip(future.groups.values()) {
         for (id, member) in now.members() {
-            let (before, after) = (from.replicas.get(&id), to.replicas.get(&id));
-            let (voted, votes) = (from.settled_voters.contains(&id), to.voters.contains(&id));
+            let before = from.replicas.get(&id);
+            let after = to.replicas.get(&id);
+            let voted = from.settled_voters.contains(&id);
+            let votes = to.voters.contains(&id);
             let is_ready = to.phase(id) == Some(Phase::Ready);
-            let drops = before != after && after.is_none_or(|it| it.phase == Phase::Left);
+            let drops = before != after && after.is_none_or(|replica| replica.phase == Phase::Left);
             // The replicas of a draining or leaving node remain pending work, even while no other
             // node can take them.
             let is_stuck = now.state(id) != Some(State::Active) && is_ready;
@@ -161,12 +164,14 @@ impl Inputs<'_> {
     }
 
     fn state(&self, id: NodeId) -> NodeState {
-        let will = |action| self.steps.iter().any(|it| it.node_id == id.0 && it.action == action);
-        let takes = self.topology.replicas_of(id).any(|(_, it)| it.phase < Phase::Ready);
+        let will =
+            |action| self.steps.iter().any(|step| step.node_id == id.0 && step.action == action);
+        let takes = self.topology.replicas_of(id).any(|(_, replica)| replica.phase < Phase::Ready);
         let is_needed = policy::is_needed(self.topology, id);
         // Just after its start, this process has not timed the node's silence yet. It can still see
         // that the node's replicas were replaced.
-        let has_lost = self.topology.replicas_of(id).any(|(_, it)| it.phase == Phase::Left);
+        let has_lost =
+            self.topology.replicas_of(id).any(|(_, replica)| replica.phase == Phase::Left);
         let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.is_reachable(id);
         match self.topology.state(id) {
             Some(State::Active) if is_dead => NodeState::Dead,
@@ -197,15 +202,15 @@ impl Inputs<'_> {
     /// Joins the names of the nodes that satisfy `holds`. Returns `None` if there are none.
     fn names(&self, holds: impl Fn(NodeId) -> bool) -> Option<String> {
         let ids: BTreeSet<_> =
-            self.topology.members().map(|it| it.0).filter(|id| holds(*id)).collect();
+            self.topology.members().map(|(id, _)| id).filter(|id| holds(*id)).collect();
         (!ids.is_empty()).then(|| self.cluster.names(&ids))
     }
 
     fn no_majority(&self) -> Option<String> {
         let groups = self.topology.groups.iter();
         let lost: Vec<_> =
-            groups.filter(|(_, it)| !self.health.has_majority(&it.settled_voters)).collect();
-        let votes = |id| lost.iter().any(|(_, it)| it.settled_voters.contains(&id));
+            groups.filter(|(_, group)| !self.health.has_majority(&group.settled_voters)).collect();
+        let votes = |id| lost.iter().any(|(_, group)| group.settled_voters.contains(&id));
         let silent = self.names(|id| votes(id) && !self.health.is_reachable(id))?;
         let groups: Vec<_> = lost.iter().map(|(gid, _)| gid.to_string()).collect();
         Some(format!(
@@ -245,7 +250,7 @@ impl Inputs<'_> {
     }
 
     fn single_voter(&self) -> Option<String> {
-        let is_alone = |id| self.future.groups.values().any(|it| it.voters.iter().eq([&id]));
+        let is_alone = |id| self.future.groups.values().any(|group| group.voters.iter().eq([&id]));
         let alone = self.names(is_alone).filter(|_| self.topology.active().count() > 1)?;
         Some(format!(
             "{alone} is the only voter of a group, which cannot recover if that node is lost; \
@@ -266,9 +271,12 @@ impl Inputs<'_> {
 
     fn lone_seeds(&self) -> Option<String> {
         let view = self.cluster.view();
-        let lone = self.names(|id| match id == self.cluster.me {
-            true => self.cluster.has_lone_seeds(),
-            false => view.hello_response(id).is_some_and(|hello| hello.lone_seeds),
+        let lone = self.names(|id| {
+            if id == self.cluster.me {
+                self.cluster.has_lone_seeds()
+            } else {
+                view.hello_response(id).is_some_and(|hello| hello.lone_seeds)
+            }
         })?;
         Some(format!(
             "peer.seeds of {lone} names no other node of the cluster, so the node would bootstrap \

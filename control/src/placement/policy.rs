@@ -73,7 +73,8 @@ pub(crate) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     let choices = choices(topology, health, &layout, &loads);
     choices.iter().find_map(Choice::step).or_else(|| {
         let (&Choice { group, placement, .. }, to) = spread(&choices, &mut Swaps::new())?;
-        let (version, voters) = (placement.version, placement.voters.clone());
+        let version = placement.version;
+        let voters = placement.voters.clone();
         Some(Move { group, version, voters, add: [to].into(), drop: [].into() })
     })
 }
@@ -117,9 +118,9 @@ fn spread<'a>(choices: &'a [Choice<'a>], swaps: &mut Swaps) -> Option<(&'a Choic
     if choices.iter().any(Choice::is_changing) || topology.has_partial_zones() {
         return None;
     }
-    let hosts = Vec::from_iter(topology.hosts(DATA).filter(|id| health.is_reachable(*id)));
+    let hosts: Vec<_> = topology.hosts(DATA).filter(|id| health.is_reachable(*id)).collect();
     let load = |id: &NodeId| loads.get(id).map_or(0, |load| load.cast_signed());
-    let loads = Vec::from_iter(hosts.iter().map(load));
+    let loads: Vec<_> = hosts.iter().map(load).collect();
     let mut most = Gain::default();
     let mut best = None;
     for choice in choices {
@@ -154,12 +155,14 @@ pub(crate) fn initial_voters(
     health: &Health,
     own_size: Option<usize>,
 ) -> Option<BTreeSet<NodeId>> {
-    let (loads, nodes) = (loads(topology), Vec::from_iter(topology.hosts(DATA)));
+    let loads = loads(topology);
+    let nodes: Vec<_> = topology.hosts(DATA).collect();
     let count = odd(size(topology, DATA, own_size).unwrap_or(nodes.len()));
     let is_fit = |id| health.usable_bytes.get(&id).is_some_and(|free| *free > 0);
     let rank = |id, cost| (health.dead.contains(&id), !is_fit(id), cost, loads.get(&id));
     let layout = Layout::of(&with_reported_zones(topology, health), health);
-    let voters = BTreeSet::from_iter(layout.choose(nodes, count, zone_cap(count), rank));
+    let voters: BTreeSet<_> =
+        layout.choose(nodes, count, zone_cap(count), rank).into_iter().collect();
     majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
 }
 
@@ -170,9 +173,10 @@ pub(crate) fn initial_voters(
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = with_reported_zones(topology, health);
     let layout = Layout::of(&future, health);
-    future.groups.values_mut().for_each(|it| it.state = it.state.max(GroupState::Active));
+    future.groups.values_mut().for_each(|group| group.state = group.state.max(GroupState::Active));
     for _ in 0..ROUNDS_MAX {
-        let (version, mut loaded) = (future.version, loads(&future));
+        let version = future.version;
+        let mut loaded = loads(&future);
         for &group in topology.groups.keys().rev() {
             let choice = Choice::of(&future, health, &layout, &loaded, group);
             if let Some(step) = choice.and_then(|choice| choice.step()) {
@@ -202,7 +206,7 @@ fn spread_at_once(
     swaps: &mut Swaps,
 ) -> Option<()> {
     let (group, to) = spread(&choices(future, health, layout, &loads(future)), swaps)
-        .map(|(it, to)| (it.group, to))?;
+        .map(|(choice, to)| (choice.group, to))?;
     swaps.remove(&group);
     future.version += 1;
     let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
@@ -212,8 +216,9 @@ fn spread_at_once(
     let chosen = choice.chosen();
     let voters = choice.voters(&chosen);
     let placement = future.groups.get_mut(&group)?;
-    placement.replicas.retain(|id, it| chosen.contains(id) || it.phase != Phase::Ready);
-    (placement.settled_voters, placement.voters) = (voters.clone(), voters);
+    placement.replicas.retain(|id, replica| chosen.contains(id) || replica.phase != Phase::Ready);
+    placement.settled_voters = voters.clone();
+    placement.voters = voters;
     chosen.contains(&to).then_some(())
 }
 
@@ -274,7 +279,10 @@ impl<'a> Choice<'a> {
         loads: &'a Loads,
         group: GroupId,
     ) -> Option<Self> {
-        let placement = topology.groups.get(&group).filter(|it| it.state != GroupState::Forming)?;
+        let placement = topology
+            .groups
+            .get(&group)
+            .filter(|placement| placement.state != GroupState::Forming)?;
         Some(Self {
             topology,
             health,
@@ -320,7 +328,7 @@ impl<'a> Choice<'a> {
             && (self.holders().count(), placement.voters.len()) == (self.size, odd(self.size))
             && self.holders().all(is_healthy)
             && (self.size == odd(self.size)
-                || self.voters(&Vec::from_iter(self.holders())) == placement.voters)
+                || self.voters(&self.holders().collect::<Vec<_>>()) == placement.voters)
     }
 
     /// Returns the moves between `hosts` that do not make the group's zones or machines worse, with
@@ -332,9 +340,9 @@ impl<'a> Choice<'a> {
         let (holders, others): (Vec<_>, Vec<_>) =
             hosts.iter().copied().enumerate().partition(|(_, id)| self.holds(*id));
         let cap = self.zone_cap();
-        let sites = Vec::from_iter(holders.iter().map(|(_, id)| self.layout.site(*id)));
+        let sites: Vec<_> = holders.iter().map(|(_, id)| self.layout.site(*id)).collect();
         let own_cost = |site: &Site| site.cost_instead_of(*site, site.neighbours(&sites), cap);
-        let costs = Vec::from_iter(sites.iter().map(own_cost));
+        let costs: Vec<_> = sites.iter().map(own_cost).collect();
         let mut swaps = Vec::new();
         for (to, id) in others {
             let target = self.layout.site(id);
@@ -364,7 +372,8 @@ impl<'a> Choice<'a> {
     /// Returns the nodes that should eventually hold the group. For the meta group, these are the
     /// nodes that may vote.
     fn chosen(&self) -> Vec<NodeId> {
-        let (placement, is_meta) = (self.placement, self.group == GroupId::META);
+        let placement = self.placement;
+        let is_meta = self.group == GroupId::META;
         let mut chosen = if is_meta { self.best_for_meta() } else { self.best_for_data() };
         // Without a replacement, a drain waits. So does a removal that would leave too few voters.
         for (state, size) in [(State::Draining, self.size), (State::Leaving, VOTERS_MIN)] {
@@ -380,11 +389,13 @@ impl<'a> Choice<'a> {
     /// Returns the active nodes that should hold a data group, best first.
     fn best_for_data(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
-        let fit =
-            Vec::from_iter(topology.hosts(DATA).filter(|id| self.holds(*id) || self.can_take(*id)));
+        let fit: Vec<_> =
+            topology.hosts(DATA).filter(|id| self.holds(*id) || self.can_take(*id)).collect();
         self.layout.choose(fit, self.size, self.zone_cap(), |id, cost| {
-            let (dead, silent) = (health.dead.contains(&id), !health.is_reachable(id));
-            let (phase, learns) = (placement.phase(id), !placement.voters.contains(&id));
+            let dead = health.dead.contains(&id);
+            let silent = !health.is_reachable(id);
+            let phase = placement.phase(id);
+            let learns = !placement.voters.contains(&id);
             let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
             // The first tuple decides whether a replica is replaced. The second one ranks the
             // candidates, and decides which replicas stay if there are too many. The zone leads
@@ -400,9 +411,10 @@ impl<'a> Choice<'a> {
     fn best_for_meta(&self) -> Vec<NodeId> {
         let Self { topology, health, placement, .. } = *self;
         let is_fit = |id: &NodeId| votes(placement, *id) || !health.is_gone(*id);
-        let fit = Vec::from_iter(topology.active().filter(is_fit));
+        let fit: Vec<_> = topology.active().filter(is_fit).collect();
         self.layout.choose(fit, self.size, self.zone_cap(), |id, cost| {
-            let (dead, silent) = (health.dead.contains(&id), !health.is_reachable(id));
+            let dead = health.dead.contains(&id);
+            let silent = !health.is_reachable(id);
             let learns = !placement.voters.contains(&id);
             (dead, learns && silent, cost, learns, silent, Reverse(self.load(id)))
         })
@@ -413,7 +425,7 @@ impl<'a> Choice<'a> {
         let Self { health, placement, .. } = *self;
         let is_fit =
             |id: &NodeId| votes(placement, *id) || chosen.contains(id) && health.is_reachable(*id);
-        let fit: Vec<_> = placement.nodes(|it| it == Phase::Ready).filter(is_fit).collect();
+        let fit: Vec<_> = placement.nodes(|phase| phase == Phase::Ready).filter(is_fit).collect();
         let arrived = fit.iter().filter(|id| chosen.contains(id)).count();
         let count = odd(chosen.len()).min(odd(arrived).max(placement.voters.len()));
         let voters = self.layout.choose(fit, count, self.zone_cap(), |id, cost| {
@@ -421,7 +433,7 @@ impl<'a> Choice<'a> {
             let learns = !placement.voters.contains(&id);
             (goes, health.dead.contains(&id), cost.zone, learns, !health.is_reachable(id))
         });
-        let voters = BTreeSet::from_iter(voters);
+        let voters: BTreeSet<_> = voters.into_iter().collect();
         let is_safe = health.has_majority(&voters) && !self.is_premature(&voters, chosen);
         if is_safe { voters } else { placement.voters.clone() }
     }
@@ -453,7 +465,8 @@ impl<'a> Choice<'a> {
     /// Returns whether the node has no replica of this group, and has space for one in addition to
     /// the replicas that it is about to receive.
     fn can_take(&self, node: NodeId) -> bool {
-        let coming = self.topology.replicas_of(node).filter(|(_, it)| it.phase < Phase::Ready);
+        let coming =
+            self.topology.replicas_of(node).filter(|(_, replica)| replica.phase < Phase::Ready);
         let groups = coming.map(|(gid, _)| gid).chain([self.group]);
         let bytes: u64 = groups.filter_map(|gid| self.health.bytes.get(&gid)).sum();
         self.placement.phase(node).is_none()

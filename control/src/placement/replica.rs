@@ -65,11 +65,14 @@ impl ReplicaReconciler<'_> {
     }
 
     async fn step(&self) -> StepResult {
-        let (node, replica) = (&self.router.node, self.replica());
+        let node = &self.router.node;
+        let replica = self.replica();
         if replica.is_some_and(|replica| replica.phase.is_member()) {
             match node.open_group(self.gid).await {
                 Err(error) if error.is_repairing() => return Ok(Step::Again),
-                opened => drop(opened.map_err(|error| self.fatal(error))?),
+                opened => {
+                    opened.map_err(|error| self.fatal(error))?;
+                }
             }
         } else if self.gid != GroupId::META {
             node.close_group(self.gid).await;
@@ -94,11 +97,9 @@ impl ReplicaReconciler<'_> {
         if self.replica() != Some(replica) {
             return Ok(Step::Again);
         }
-        let (group, node, id) = (self.gid, self.cluster.me, replica.id);
-        self.router
-            .change(self.cluster, TopologyChange::Advance { group, node, id, to })
-            .await
-            .map(Step::after)
+        let advance =
+            TopologyChange::Advance { group: self.gid, node: self.cluster.me, id: replica.id, to };
+        self.router.change(self.cluster, advance).await.map(Step::after)
     }
 
     /// Waits for the replica to catch up, and returns `Ready`. Returns `Waiting` instead if the

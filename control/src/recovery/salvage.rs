@@ -59,15 +59,15 @@ pub struct RecoveredGroup {
 impl Salvage {
     /// Chooses the source of each shard, for a backup with this `id`.
     pub fn of(remains: Remains, id: BackupId) -> Result<Self, RecoveryError> {
-        let meta = remains.groups.get(&GroupId::META).and_then(|it| it.store.meta());
+        let meta = remains.groups.get(&GroupId::META).and_then(|replica| replica.store.meta());
         let meta = meta.map(|meta| meta.borrow().clone()).filter(|meta| meta.cluster().is_some());
         let meta = meta.ok_or(RecoveryError::NoMetaGroup)?;
         if meta.topology.restoring.is_some() {
             return Err(RecoveryError::UnfinishedRestore);
         }
         let mut manifest = meta.manifest(id, 0);
-        let (mut dropped, mut newest) =
-            (BTreeSet::from_iter(meta.drops.keys().copied()), BTreeMap::new());
+        let mut dropped: BTreeSet<_> = meta.drops.keys().copied().collect();
+        let mut newest = BTreeMap::new();
         for (&gid, replica) in &remains.groups {
             let view = replica.store.view()?;
             manifest.taken_ms = manifest.taken_ms.max(view.group_time_ms()?);
@@ -79,25 +79,31 @@ impl Salvage {
                 }
             }
         }
-        manifest.collections.retain(|it| !dropped.contains(&CollectionId(it.id)));
+        manifest.collections.retain(|collection| !dropped.contains(&CollectionId(collection.id)));
         let mut extension = meta.backup_extension();
-        let is_dropped =
-            |name: &str| meta.collections.get(name).is_none_or(|it| dropped.contains(&it.id));
+        let is_dropped = |name: &str| {
+            meta.collections.get(name).is_none_or(|collection| dropped.contains(&collection.id))
+        };
         extension.settings.retain(|name, _| !is_dropped(name));
         extension.quotas.retain(|name, _| !is_dropped(name));
         // A lost shard's versions are unknown. The highest surviving version is the best estimate.
         let lost = ShardSet::ALL - newest.keys().copied().collect();
-        let highest = newest.values().map(|it| it.0).max().filter(|_| !lost.is_empty());
+        let highest =
+            newest.values().map(|(sequence, _)| *sequence).max().filter(|_| !lost.is_empty());
         manifest.watermark.sequence = manifest.watermark.sequence.max(highest.unwrap_or(0));
-        let (mut groups, mut nameless_rows) = (Vec::new(), 0);
+        let mut groups = Vec::new();
+        let mut nameless_rows = 0;
         for (&group, replica) in &remains.groups {
-            let (view, last) = (replica.store.view()?, replica.last());
-            let shards = newest.iter().filter(|(_, it)| it.1 == group).map(|it| *it.0).collect();
+            let view = replica.store.view()?;
+            let last = replica.last();
+            let chosen = newest.iter().filter(|(_, (_, source))| *source == group);
+            let shards = chosen.map(|(shard, _)| *shard).collect();
             let is_nameless = |id| id >= meta.next_collection && !dropped.contains(&id);
-            let sizes = view.sizes(shards)?.into_iter().filter(|it| is_nameless(it.0));
-            nameless_rows += sizes.map(|it| it.1.rows).sum::<u64>();
+            let sizes = view.sizes(shards)?.into_iter().filter(|(id, _)| is_nameless(*id));
+            nameless_rows += sizes.map(|(_, size)| size.rows).sum::<u64>();
             let (term, index) = last.map_or((0, 0), |last| (last.leader_id.term, last.index));
-            let (node, time) = (replica.node.clone(), time_text(view.group_time_ms()?));
+            let node = replica.node.clone();
+            let time = time_text(view.group_time_ms()?);
             groups.push(RecoveredGroup { group, node, term, index, time, shards });
         }
         Ok(Self { remains, meta, manifest, extension, groups, dropped, lost, nameless_rows })
@@ -127,8 +133,11 @@ impl Salvage {
             Ok(())
         };
         for (found, replica) in self.groups.iter().zip(self.remains.groups.values()) {
-            let (next_collection, dropped) = (self.meta.next_collection, self.dropped.clone());
-            let selection = Selection { shards: found.shards, next_collection, dropped };
+            let selection = Selection {
+                shards: found.shards,
+                next_collection: self.meta.next_collection,
+                dropped: self.dropped.clone(),
+            };
             replica.store.view()?.back_up(&selection, &mut add)?;
         }
         for shard in self.lost.iter() {

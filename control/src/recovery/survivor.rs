@@ -125,7 +125,8 @@ impl<'a> Survivor<'a> {
     /// Copies and opens the log. Returns `None` if it is missing or damaged, in which case the
     /// states are used without replay.
     fn log(&self, work: &Path, output: &dyn RecoveryLog) -> Result<Option<Inspector>, disk::Fault> {
-        let (log, copy) = (self.directory.join(LOG_FOLDER), work.join(LOG_FOLDER));
+        let log = self.directory.join(LOG_FOLDER);
+        let copy = work.join(LOG_FOLDER);
         if log.exists() {
             copy_files(&log, &copy)?;
         }
@@ -145,8 +146,8 @@ impl<'a> Survivor<'a> {
         let mut options =
             OpenOptions::new(self.cluster, gid, self.incarnation, boot_id, Arc::new(AlwaysFlushed));
         options.on_fault = Arc::new(|_| {});
-        let stored = fs::read_dir(folder)?.flatten().filter_map(|it| it.metadata().ok());
-        let stored = usize::try_from(stored.map(|it| it.len()).sum::<u64>())?;
+        let stored = fs::read_dir(folder)?.flatten().filter_map(|entry| entry.metadata().ok());
+        let stored = usize::try_from(stored.map(|metadata| metadata.len()).sum::<u64>())?;
         // A snapshot may unpack to many times its size.
         options.map_bytes = options.map_bytes.max(stored.next_power_of_two().saturating_mul(8));
         let replica = Replica { node: self.name.clone(), store: Store::open(folder, options)? };
@@ -178,18 +179,20 @@ fn entries(
     output: &dyn RecoveryLog,
 ) -> (Vec<state::store::Entry>, bool) {
     let next = |last: Option<LogId>| last.map_or(0, |last| last.index + 1);
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     let read = log.records(gid, next(last)..u64::MAX, &mut |record| {
         let entry =
-            record.body.ok().and_then(|it| Codec.decode_entry(Bytes::copy_from_slice(it)).ok());
+            record.body.ok().and_then(|body| Codec.decode_entry(Bytes::copy_from_slice(body)).ok());
         let Some(entry) =
-            entry.filter(|it| it.log_id.index == next(last) && Some(it.log_id) > last)
+            entry.filter(|entry| entry.log_id.index == next(last) && Some(entry.log_id) > last)
         else {
             let index = next(last);
             output.warning(format_args!("group {gid}: entry {index} is missing or damaged"));
             return ControlFlow::Break(());
         };
-        (last, bytes) = (Some(entry.log_id), bytes + record.bytes);
+        last = Some(entry.log_id);
+        bytes += record.bytes;
         entries.push(entry);
         if bytes < REPLAY_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
@@ -201,7 +204,8 @@ fn copy_files(from: &Path, to: &Path) -> Result<(), disk::Fault> {
     fs::create_dir_all(to).or_fault("create directory", to)?;
     for entry in fs::read_dir(from).or_fault("list directory", from)? {
         let entry = entry.or_fault("list directory", from)?;
-        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let copy = to.join(entry.file_name());
         if path.is_dir() {
             copy_files(&path, &copy)?;
         } else {

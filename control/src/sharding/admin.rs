@@ -188,7 +188,8 @@ fn stays_removed(group: GroupId, before: &Topology, after: &Topology) -> Result<
 /// Fails if a closing group has no majority. Such a group could not report its watermark, and no
 /// new group gets a shard until all closing groups have.
 fn can_close(topology: &Topology, health: &Health) -> Result<(), RequestError> {
-    let mut closing = topology.data_groups().filter(|(_, it)| it.state == GroupState::Closing);
+    let mut closing =
+        topology.data_groups().filter(|(_, group)| group.state == GroupState::Closing);
     let Some((gid, _)) = closing.find(|(gid, _)| !health.serves(topology, *gid)) else {
         return Ok(());
     };

@@ -42,23 +42,27 @@ impl Mover<'_> {
     /// Takes the next step that clients may be waiting for: a release, activation or cancellation.
     /// `caught_up` is the last term in which this node caught up with earlier leaders' entries.
     pub(super) async fn conclude(&self, caught_up: &AtomicU64, pause: &Pause) -> StepResult {
-        let (meta, group) = (self.cluster.meta()?, self.group);
+        let meta = self.cluster.meta()?;
+        let group = self.group;
         // The meta group forgets the moves of a group that has ended. They must not be mistaken for
         // aborted ones.
         if !meta.groups.contains(&group.gid) {
             return Ok(Step::Idle);
         }
-        for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group.gid)) {
-            let (Some(epoch), false) = (it.committed, self.has_applied_commit(it)?) else {
+        for (&id, transfer) in
+            meta.sharding.moves.iter().filter(|(_, transfer)| transfer.occupies(group.gid))
+        {
+            let (Some(epoch), false) = (transfer.committed, self.has_applied_commit(transfer)?)
+            else {
                 continue;
             };
-            if it.from == group.gid {
+            if transfer.from == group.gid {
                 return self.take(id, MoveStep::Release(epoch), CrashPoint::MoveReleased).await;
             }
             let step = self.take(id, MoveStep::Activate(epoch), CrashPoint::MoveActivated).await?;
             let frozen = pause.lock().filter(|(frozen, _)| *frozen == id);
             let paused_ms = frozen.and_then(|(_, at)| u64::try_from(at.elapsed().as_millis()).ok());
-            let Move { from, to, shards, .. } = it;
+            let Move { from, to, shards, .. } = transfer;
             tracing::info!(%id, %from, %to, %shards, paused_ms, "shards moved");
             return Ok(step);
         }
@@ -79,12 +83,14 @@ impl Mover<'_> {
     /// Aborts a move out of this group if its target has stopped making progress.
     async fn watch_target(&self, meta: &MetaState) -> StepResult {
         let group = self.group;
-        let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.from == group.gid) else {
+        let Some((id, transfer)) =
+            meta.sharding.undecided().find(|(_, transfer)| transfer.from == group.gid)
+        else {
             return Ok(Step::Idle);
         };
         let mut limit = SENDING_TIMEOUT;
         if group.read(|state| state.side(id))?.is_some_and(|side| side.stage == Stage::Frozen) {
-            group.outbound.set_frozen(it.shards);
+            group.outbound.set_frozen(transfer.shards);
             limit = FROZEN_TIMEOUT;
         }
         if group.outbound.progress(id, 0) < limit + COMMIT_TRIPS * self.cluster.round_trip() {
@@ -92,19 +98,22 @@ impl Mover<'_> {
         }
         // The meta group may have no majority, so return in time to renew `set_frozen` before it
         // expires.
-        let abort = self.abort(id, format!("group {} made no progress", it.to));
+        let abort = self.abort(id, format!("group {} made no progress", transfer.to));
         timeout(FROZEN_FOR / 2, abort).await.unwrap_or(Ok(Step::Again))
     }
 
     /// Reports a committed move that this group has finished, or deletes some of the data that a
     /// move left behind.
     pub(super) async fn clear(&self) -> StepResult {
-        let (meta, group) = (self.cluster.meta()?, self.group);
+        let meta = self.cluster.meta()?;
+        let group = self.group;
         let mut applied = group.applied.clone();
         applied.mark_unchanged();
         let sides = group.read(state::View::sides)?;
-        for (&id, it) in meta.sharding.moves.iter().filter(|(_, it)| it.occupies(group.gid)) {
-            if self.has_applied_commit(it)? && group.read(|state| state.side(id))?.is_none() {
+        for (&id, transfer) in
+            meta.sharding.moves.iter().filter(|(_, transfer)| transfer.occupies(group.gid))
+        {
+            if self.has_applied_commit(transfer)? && group.read(|state| state.side(id))?.is_none() {
                 let finish = Reshard::Finish { id, group: group.gid };
                 return self.propose_meta(finish, CrashPoint::MoveFinished).await;
             }
@@ -125,8 +134,8 @@ impl Mover<'_> {
     }
 
     /// Returns whether the move is committed, and this group has applied that decision.
-    fn has_applied_commit(&self, it: &Move) -> Result<bool, Unavailable> {
-        let Some((epoch, shard)) = it.committed.zip(it.shards.iter().next()) else {
+    fn has_applied_commit(&self, transfer: &Move) -> Result<bool, Unavailable> {
+        let Some((epoch, shard)) = transfer.committed.zip(transfer.shards.iter().next()) else {
             return Ok(false);
         };
         Ok(self.group.read(|state| state.epoch(shard))? >= epoch)

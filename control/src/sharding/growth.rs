@@ -35,7 +35,7 @@ struct Seen {
 impl GrowthTimer {
     /// Records the data nodes, and returns whether they have been the same for long enough.
     pub(super) fn observe(&self, topology: &Topology, now: Instant) -> bool {
-        let nodes = Vec::from_iter(data_nodes(topology));
+        let nodes: Vec<_> = data_nodes(topology).collect();
         let mut seen = self.seen.lock();
         let since = seen.take().filter(|seen| seen.nodes == nodes).map_or(now, |seen| seen.since);
         *seen = Some(Seen { nodes, since });

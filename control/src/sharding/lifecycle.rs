@@ -64,8 +64,11 @@ pub(crate) async fn prepare(group: &Group, meta: &MetaState) -> Result<(), Unava
 /// one, to carry the watermark.
 pub(crate) fn preparations(meta: &MetaState) -> impl Iterator<Item = Content> {
     let live = meta.collections.values().filter(|collection| !collection.dropping);
-    let live = BTreeMap::from_iter(live.map(|collection| (collection.id.0, collection.indexed)));
-    let (config, watermark, end) = (meta.config, meta.sharding.watermark, meta.next_collection.0);
+    let live: BTreeMap<_, _> =
+        live.map(|collection| (collection.id.0, collection.indexed)).collect();
+    let config = meta.config;
+    let watermark = meta.sharding.watermark;
+    let end = meta.next_collection.0;
     (1..=end).step_by(ROWS_PER_STEP as usize).map(move |first| {
         let ids = (first..end).take(ROWS_PER_STEP as usize);
         let collections = ids.map(|id| live.get(&id).copied()).collect();

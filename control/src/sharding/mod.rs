@@ -65,7 +65,8 @@ impl Mover<'_> {
             let state = planner::PlannerState::default();
             return on_leader().run(|| self.plan(&state)).await;
         }
-        let (term, pause) = (AtomicU64::new(0), Pause::default());
+        let term = AtomicU64::new(0);
+        let pause = Pause::default();
         let decide =
             || async { self.open_or_close().await?.or_else(self.conclude(&term, &pause)).await };
         tokio::join!(

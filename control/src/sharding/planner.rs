@@ -62,25 +62,26 @@ impl Mover<'_> {
         }
         let has_stable_nodes = state.growth.observe(topology, Instant::now());
         let health = Health::observe(&self.router.node, self.cluster, topology);
-        for (group, it) in topology.data_groups() {
-            let change = match it.state {
+        for (group, placement) in topology.data_groups() {
+            let change = match placement.state {
                 GroupState::Leaving if meta.owned_by(group).is_empty() => {
                     Reshard::EndGroup { group, watermark: None }
                 }
-                GroupState::Forming if health.has_lost(topology, &it.voters) => {
-                    let Some(voters) = placement::initial_voters(topology, &health, it.size) else {
+                GroupState::Forming if health.has_lost(topology, &placement.voters) => {
+                    let Some(voters) = placement::initial_voters(topology, &health, placement.size)
+                    else {
                         continue;
                     };
                     Reshard::AddGroup(NewGroup {
                         voters,
-                        size: it.size,
+                        size: placement.size,
                         replaces: Some(group),
                         ..NewGroup::default()
                     })
                 }
                 _ => continue,
             };
-            tracing::info!(%group, state = ?it.state, "ending a group");
+            tracing::info!(%group, state = ?placement.state, "ending a group");
             return self.propose_meta(change, CrashPoint::GroupEnded).await;
         }
         if has_stable_nodes && growth::is_due(&meta) {

@@ -47,10 +47,10 @@ struct Reassignment {
 pub(super) fn wanted(meta: &MetaState) -> Wanted {
     let mut held = meta.owners();
     held.retain(|gid, _| meta.topology.group_state(*gid) != Some(GroupState::Closing));
-    for (_, it) in meta.sharding.undecided() {
-        held.entry(it.from).and_modify(|shards| *shards = *shards - it.shards);
-        let shards = held.entry(it.to).or_default();
-        *shards = *shards | it.shards;
+    for (_, transfer) in meta.sharding.undecided() {
+        held.entry(transfer.from).and_modify(|shards| *shards = *shards - transfer.shards);
+        let shards = held.entry(transfer.to).or_default();
+        *shards = *shards | transfer.shards;
     }
     let mut wanted = Wanted::new();
     for (&from, shards) in &mut held {
@@ -66,7 +66,8 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
     let spread = if meta.topology.auto_groups { ordered } else { ShardSet::default() };
     let mut moves = even_out_ordered(meta, &held, &receivers, spread);
     for &Reassignment { shard, from, to } in &moves {
-        held.entry(from).and_modify(|shards| *shards = *shards - ShardSet::from_iter([shard]));
+        let moved: ShardSet = [shard].into_iter().collect();
+        held.entry(from).and_modify(|shards| *shards = *shards - moved);
         held.entry(to).or_default().insert(shard);
     }
     // The groups with the most shards keep the remainder of the division. Before them come those
@@ -103,7 +104,7 @@ fn even_out_ordered(
         let known = oldest.entry(shard).or_insert(id);
         *known = id.min(*known);
     }
-    let held = Held::from_iter(held.iter().map(|(gid, shards)| (*gid, *shards & ordered)));
+    let held: Held = held.iter().map(|(gid, shards)| (*gid, *shards & ordered)).collect();
     // This claim does not change the ranking as shards move, so neither does the rest of the plan.
     let claim = |shards: ShardSet, share| shards.len() > share;
     even_out(&held, receivers, claim, |shard| oldest.get(&shard).copied())
@@ -126,10 +127,10 @@ fn even_out<C: Ord, K: Ord>(
     let mut ranked = receivers.to_vec();
     ranked.sort_by_cached_key(|gid| Reverse(claim(shards_of(gid), share)));
     let ranked = ranked.into_iter().enumerate();
-    let shares =
-        BTreeMap::from_iter(ranked.map(|(rank, gid)| (gid, share + usize::from(rank < remainder))));
+    let shares: BTreeMap<_, _> =
+        ranked.map(|(rank, gid)| (gid, share + usize::from(rank < remainder))).collect();
     let surplus = held.iter().flat_map(|(&from, shards)| {
-        let mut shards = Vec::from_iter(shards.iter());
+        let mut shards: Vec<_> = shards.iter().collect();
         shards.sort_by_key(|shard| keep_order(*shard));
         let kept = shares.get(&from).copied().unwrap_or(0);
         shards.into_iter().skip(kept).map(move |shard| (from, shard))
@@ -146,12 +147,18 @@ pub(super) fn next(
     can: impl Fn(GroupId, GroupId) -> bool,
 ) -> Option<Reshard> {
     let sharding = &meta.sharding;
-    if sharding.undecided().filter(|(_, it)| can(it.from, it.to)).count() >= MOVES_MAX {
+    if sharding.undecided().filter(|(_, transfer)| can(transfer.from, transfer.to)).count()
+        >= MOVES_MAX
+    {
         return None;
     }
-    let sends = |gid| sharding.moves.values().any(|it| it.from == gid && it.occupies(gid));
-    let receives = |gid| sharding.moves.values().any(|it| it.to == gid && it.occupies(gid));
-    let (mut wanted, pinned) = (Vec::from_iter(wanted(meta)), sharding.pinned());
+    let sends = |gid| {
+        sharding.moves.values().any(|transfer| transfer.from == gid && transfer.occupies(gid))
+    };
+    let receives =
+        |gid| sharding.moves.values().any(|transfer| transfer.to == gid && transfer.occupies(gid));
+    let mut wanted: Vec<_> = wanted(meta).into_iter().collect();
+    let pinned = sharding.pinned();
     // Pinned shards go first. After them the largest backlog goes, so that sources take turns.
     wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
     // If a leaving group's target is unavailable, its unpinned shards go to another group.
@@ -159,17 +166,23 @@ pub(super) fn next(
     let held_up =
         wanted.iter().filter(|((from, to), _)| is(*from, GroupState::Leaving) && !can(*from, *to));
     let receivers = receivers(&meta.topology);
-    let detours = Vec::from_iter(held_up.filter_map(|&((from, _), shards)| {
-        let others = receivers.iter().filter(|to| is(**to, GroupState::Active) && can(from, **to));
-        Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
-    }));
+    let detours: Vec<_> = held_up
+        .filter_map(|&((from, _), shards)| {
+            let others =
+                receivers.iter().filter(|to| is(**to, GroupState::Active) && can(from, **to));
+            Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
+        })
+        .collect();
     let ordered = ordered_shards(meta);
     wanted.into_iter().chain(detours).find_map(|((from, to), shards)| {
         let is_free = !sends(from) && !receives(to) && meta.groups.contains(&to) && can(from, to);
         let owned = is_free.then(|| meta.owned_by(from))?;
         // Shards that are still being activated in the source, or deleted in the target, wait.
-        let busy = sharding.moves.values().filter(|it| it.occupies(from) || it.occupies(to));
-        let shards = busy.fold(shards & owned, |shards, it| shards - it.shards);
+        let busy = sharding
+            .moves
+            .values()
+            .filter(|transfer| transfer.occupies(from) || transfer.occupies(to));
+        let shards = busy.fold(shards & owned, |shards, transfer| shards - transfer.shards);
         let shards = if shards.overlaps(pinned) { shards & pinned } else { shards };
         let (shards, shards_max) = match shards - ordered {
             small if small.is_empty() => (shards, 1),
@@ -179,8 +192,9 @@ pub(super) fn next(
         let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(shards_max);
         // Halve the move after each abort. A smaller one may fit the target, or catch up with the
         // writers.
-        let most = fit.unbounded_shr(sharding.abort(from, to).map_or(0, |it| it.times)).max(1);
-        let shards = ShardSet::from_iter(shards.iter().take(most));
+        let most =
+            fit.unbounded_shr(sharding.abort(from, to).map_or(0, |abort| abort.times)).max(1);
+        let shards: ShardSet = shards.iter().take(most).collect();
         (!shards.is_empty()).then_some(Reshard::Begin { from, to, shards })
     })
 }
@@ -192,6 +206,9 @@ fn ordered_shards(meta: &MetaState) -> ShardSet {
 
 /// The shard and the id of each ordered collection.
 fn ordered_collections(meta: &MetaState) -> impl Iterator<Item = (ShardId, CollectionId)> {
-    let ordered = meta.collections.iter().filter(|(_, it)| it.settings.layout == Layout::Ordered);
+    let ordered = meta
+        .collections
+        .iter()
+        .filter(|(_, collection)| collection.settings.layout == Layout::Ordered);
     ordered.map(|(name, collection)| (Layout::Ordered.shard(name, b""), collection.id))
 }

@@ -30,8 +30,9 @@ const ABORTS_TOLERATED: u32 = 2;
 
 /// Lists the moves in progress, followed by those that have not begun.
 pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
-    let begun = meta.sharding.moves.values().map(|it| {
-        (it.from, it.to, it.shards, it.committed.map_or(Stage::Copying, |_| Stage::Clearing))
+    let begun = meta.sharding.moves.values().map(|transfer| {
+        let stage = transfer.committed.map_or(Stage::Copying, |_| Stage::Clearing);
+        (transfer.from, transfer.to, transfer.shards, stage)
     });
     let waiting = policy::wanted(meta).into_iter();
     let all = begun.chain(waiting.map(|((from, to), shards)| (from, to, shards, Stage::Waiting)));
@@ -49,7 +50,10 @@ pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
 
 /// Returns why moves between two groups keep being aborted, if they do.
 pub(crate) fn persistent_abort(meta: &MetaState, from: GroupId, to: GroupId) -> Option<&str> {
-    meta.sharding.abort(from, to).filter(|it| it.times >= ABORTS_TOLERATED).map(|it| &*it.why)
+    meta.sharding
+        .abort(from, to)
+        .filter(|abort| abort.times >= ABORTS_TOLERATED)
+        .map(|abort| &*abort.why)
 }
 
 /// Reads a shard map.
@@ -80,9 +84,11 @@ pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, Req
     let fetch = |gid| async move {
         Some((gid, timeout(sizes_timeout, sizes(cluster, GroupId(gid))).await.ok()??))
     };
-    let groups = BTreeSet::from_iter(transfers.iter().flat_map(|it| [it.from, it.to]));
+    let groups: BTreeSet<_> =
+        transfers.iter().flat_map(|transfer| [transfer.from, transfer.to]).collect();
     let sizes = join_all(groups.into_iter().map(fetch)).await.into_iter().flatten().collect();
-    let moves = transfers.into_iter().map(|it| progress(cluster, &meta, &sizes, it)).collect();
+    let moves =
+        transfers.into_iter().map(|transfer| progress(cluster, &meta, &sizes, transfer)).collect();
     Ok(totals(moves, &meta, router.node.wall_ms()))
 }
 
@@ -93,7 +99,8 @@ fn progress(
     transfer: Transfer,
 ) -> Progress {
     let Transfer { from, to, shards, stage, .. } = transfer;
-    let at = |gid| shards.iter().map(|it| sizes.get(&gid)?.get(usize::from(it.0)).copied()).sum();
+    let at =
+        |gid| shards.iter().map(|shard| sizes.get(&gid)?.get(usize::from(shard.0)).copied()).sum();
     let (size, copied, work) = match stage {
         Stage::Copying => (at(from), at(to), "the copy".to_owned()),
         Stage::Clearing => (at(to), at(to), format!("group {from} to delete its rows")),
@@ -101,7 +108,7 @@ fn progress(
     };
     let leaderless = [0, from, to].into_iter().map(GroupId).find(|gid| {
         meta.topology.group_state(*gid) == Some(GroupState::Forming)
-            || cluster.access(*gid).is_ok_and(|it| it.leader().is_none())
+            || cluster.access(*gid).is_ok_and(|access| access.leader().is_none())
     });
     let leader = leaderless.map(|gid| format!("a leader of group {gid}"));
     Progress {
@@ -114,9 +121,9 @@ fn progress(
 
 fn totals(moves: Vec<Progress>, meta: &MetaState, now_ms: u64) -> Moves {
     let tally = meta.sharding.tally_at(now_ms);
-    let open = || moves.iter().filter(|it| it.transfer.stage != Stage::Clearing);
-    let copied: Size = open().filter_map(|it| it.copied).sum();
-    let left = open().map(|it| it.size).sum::<Option<Size>>().map(|all| Size {
+    let open = || moves.iter().filter(|progress| progress.transfer.stage != Stage::Clearing);
+    let copied: Size = open().filter_map(|progress| progress.copied).sum();
+    let left = open().map(|progress| progress.size).sum::<Option<Size>>().map(|all| Size {
         rows: all.rows.saturating_sub(copied.rows),
         bytes: all.bytes.saturating_sub(copied.bytes),
     });
@@ -124,7 +131,8 @@ fn totals(moves: Vec<Progress>, meta: &MetaState, now_ms: u64) -> Moves {
     let passed_ms = now_ms.saturating_sub(tally.since_ms);
     let rate = |count: u64| count.saturating_mul(1000).checked_div(passed_ms).unwrap_or(0);
     let per_second = Size { rows: rate(moved.rows), bytes: rate(moved.bytes) };
-    let is_advancing = per_second.bytes > 0 && open().all(|it| it.transfer.obstacle.is_none());
+    let is_advancing =
+        per_second.bytes > 0 && open().all(|progress| progress.transfer.obstacle.is_none());
     let seconds_left =
         left.filter(|_| is_advancing).map(|left| left.bytes.div_ceil(per_second.bytes));
     Moves { moves, moved, left, per_second, seconds_left }
@@ -144,7 +152,7 @@ async fn sizes(cluster: &Cluster, gid: GroupId) -> Option<Vec<Size>> {
 /// Measures the size of each shard in this node's replica.
 pub(super) async fn measure(group: Arc<Group>) -> Result<Vec<Size>, Unavailable> {
     group.fresh().await;
-    let each = ShardSet::ALL.iter().map(|shard| ShardSet::from_iter([shard]));
+    let each = ShardSet::ALL.iter().map(|shard| [shard].into_iter().collect::<ShardSet>());
     let read = move || group.read(|state| each.map(|shard| state.size(shard)).collect());
     disk::blocking::run(read).await.map_err(|_| Unavailable::Stopping)?
 }

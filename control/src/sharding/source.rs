@@ -46,9 +46,10 @@ impl Pull {
         let mut leadership = cluster.access(source).ok()?.leadership().clone();
         let leader = leadership.wait_for(|now| now.leader.is_some()).await.ok()?.leader?;
         let response = async {
-            match leader == cluster.me {
-                true => self.serve(node, cluster.group(source).ok()?).await.ok()?,
-                false => self.send(&cluster, source, leader).await,
+            if leader == cluster.me {
+                self.serve(node, cluster.group(source).ok()?).await.ok()?
+            } else {
+                self.send(&cluster, source, leader).await
             }
         };
         tokio::select! {
@@ -61,10 +62,10 @@ impl Pull {
     async fn send(&self, cluster: &Cluster, source: GroupId, leader: NodeId) -> Option<Export> {
         let mut client = ShardingClient::new(cluster.peer(leader)?.read.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let (route, mut cursor) = (Some(cluster.route(source, leader)), BytesMut::new());
+        let mut cursor = BytesMut::new();
         self.cursor.encode(&mut cursor);
         let request = peer::PullRequest {
-            route,
+            route: Some(cluster.route(source, leader)),
             id: self.id.0,
             cursor: cursor.freeze(),
             mode: self.mode.into(),
@@ -76,11 +77,14 @@ impl Pull {
     /// Serves the request on the source's leader. Returns `None` if the move is already decided, or
     /// if the group does not serve the move's shards yet.
     async fn serve(&self, node: &Node, group: Arc<Group>) -> Result<Option<Export>, Unavailable> {
-        let (id, cluster) = (self.id, node.groups.cluster().ok_or(Unavailable::Stopping)?);
+        let id = self.id;
+        let cluster = node.groups.cluster().ok_or(Unavailable::Stopping)?;
         let meta = cluster.meta_from(id.0, META_TIMEOUT + cluster.round_trip()).await?;
-        let found =
-            meta.sharding.undecided().find(|(other, it)| *other == id && it.from == group.gid);
-        let Some(shards) = found.map(|(_, it)| it.shards) else { return Ok(None) };
+        let found = meta
+            .sharding
+            .undecided()
+            .find(|(other, transfer)| *other == id && transfer.from == group.gid);
+        let Some(shards) = found.map(|(_, transfer)| transfer.shards) else { return Ok(None) };
         group.outbound.progress(id, self.cursor.parts);
         let stage = group.read(|state| state.side(id))?.map(|side| side.stage);
         if stage.is_none() {
@@ -106,7 +110,7 @@ impl Pull {
         let read = move || {
             group
                 .state()?
-                .map_or(Ok(None), |it| it.export(id, &cursor, or_tiny(PART_BYTES, 4 << 10)))
+                .map_or(Ok(None), |view| view.export(id, &cursor, or_tiny(PART_BYTES, 4 << 10)))
         };
         let read = disk::blocking::run(read).await.map_err(|_| Unavailable::Stopping)?;
         read.map_err(|fault| node.fault(&fault))

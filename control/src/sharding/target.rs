@@ -59,15 +59,19 @@ enum Copied {
 impl Mover<'_> {
     /// Advances the oldest undecided move into this group, until it can be committed or aborted.
     pub(super) async fn receive(&self, pause: &Pause) -> StepResult {
-        let (meta, group) = (self.cluster.meta()?, self.group);
-        let Some((id, it)) = meta.sharding.undecided().find(|(_, it)| it.to == group.gid) else {
+        let meta = self.cluster.meta()?;
+        let group = self.group;
+        let Some((id, transfer)) =
+            meta.sharding.undecided().find(|(_, transfer)| transfer.to == group.gid)
+        else {
             return Ok(Step::Idle);
         };
         group.catch_up(INTERNAL_CALL.timeout).await?;
         let Some(Side { stage, shards, cursor }) = group.read(|state| state.side(id))? else {
             lifecycle::prepare(group, &meta).await?;
             // This step has no effect while an aborted move of these shards is being cleared.
-            let results = group.take_step(Content::Move(id, MoveStep::Receive(it.shards))).await?;
+            let results =
+                group.take_step(Content::Move(id, MoveStep::Receive(transfer.shards))).await?;
             return Ok(Step::after(is_taken(&results, CrashPoint::MoveReceiving)));
         };
         let mut views = self.cluster.watch_meta()?;
@@ -77,7 +81,7 @@ impl Mover<'_> {
             Stage::Receiving => tokio::select! {
                 biased;
                 _ = views.wait_for(|meta| is_decided(meta)) => Copied::Superseded,
-                copied = self.copy(it.from, pull, pause) => copied?,
+                copied = self.copy(transfer.from, pull, pause) => copied?,
             },
             Stage::Complete => Copied::Complete(group.read(|state| state.size(shards))?),
             Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
@@ -100,11 +104,13 @@ impl Mover<'_> {
         mut pull: Pull,
         pause: &Pause,
     ) -> Result<Copied, RequestError> {
-        let (mut closest, mut closest_at, mut meta_at) =
-            (u64::MAX, Instant::now(), None::<Instant>);
+        let mut closest = u64::MAX;
+        let mut closest_at = Instant::now();
+        let mut meta_at = None::<Instant>;
         let mut first_part_ms = None;
         loop {
-            let (begun, latency) = (Instant::now(), PART_TRIPS * self.cluster.round_trip());
+            let begun = Instant::now();
+            let latency = PART_TRIPS * self.cluster.round_trip();
             let source_timeout = SOURCE_TIMEOUT + 3 * latency;
             let pulled_ms = self.group.now_ms();
             let Ok(Export { mut part, behind }) =
@@ -120,7 +126,8 @@ impl Mover<'_> {
                 return Ok(end);
             }
             if has_advanced || behind.is_some_and(|behind| behind < closest) {
-                (closest, closest_at) = (behind.unwrap_or(closest), Instant::now());
+                closest = behind.unwrap_or(closest);
+                closest_at = Instant::now();
             }
             match behind {
                 _ if pull.mode == Mode::Freeze => {}
@@ -191,7 +198,7 @@ impl Mover<'_> {
         if let Err(why) = group.admit_background(bytes) {
             return Ok(Some(Copied::Failed(format!("group {} is out of space: {why}", group.gid))));
         }
-        let size = part.end.as_ref().map(|end| end.counts.iter().map(|it| it.1).sum());
+        let size = part.end.as_ref().map(|end| end.counts.iter().map(|(_, size, _)| *size).sum());
         let point =
             if size.is_some() { CrashPoint::MoveComplete } else { CrashPoint::MoveImported };
         let results = group.propose(Content::Move(id, MoveStep::Import(Box::new(part)))).await?;

@@ -83,19 +83,23 @@ pub(super) fn subscribe(
     positions: Positions,
     position: u64,
 ) -> Option<Subscription> {
-    let (key, shards, mut feeds) =
-        ((gid, subject.collection), positions.shards(), subject.feeds.0.lock());
+    let key = (gid, subject.collection);
+    let shards = positions.shards();
+
+    // The map is locked before the feed, and until the subscriber is added. Otherwise `run` could
+    // find the feed unused, and end it.
+    let mut feeds = subject.feeds.0.lock();
     let feed = Arc::clone(feeds.entry(key).or_insert_with(|| {
-        let (positions, subscribers) = Default::default();
         let events = &subject.node.options.memory.events;
         let budget = events.share(events.capacity() / 2);
         let feed = Arc::new(Mutex::new(Feed {
-            positions,
+            positions: Positions::default(),
             confirmed_at: Instant::now(),
-            subscribers,
+            subscribers: Subscribers::default(),
             budget,
         }));
-        let (node, feeds) = (Arc::clone(&subject.node), Arc::clone(&subject.feeds));
+        let node = Arc::clone(&subject.node);
+        let feeds = Arc::clone(&subject.feeds);
         subject.node.spawn(run(node, feeds, key, Arc::clone(&feed)));
         feed
     }));
@@ -137,17 +141,21 @@ pub(super) fn read_deadline(node: &Node) -> Instant {
 
 async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<Feed>>) {
     let budget = feed.lock().budget.clone();
-    let (mut applied, mut pace) = (None, Pace::default());
+    let mut applied = None;
+    let mut pace = Pace::default();
     loop {
         let (after, confirmed_at) = {
-            let (mut feeds, feed) = (feeds.0.lock(), feed.lock());
+            // Both locks are held, the map's first, so that no lane joins a feed that is ending.
+            let mut feeds = feeds.0.lock();
+            let feed = feed.lock();
             if !feed.subscribers.any_attached() {
                 feeds.remove(&key);
                 return;
             }
             (feed.positions.clone(), feed.confirmed_at)
         };
-        let (started, shards) = (Instant::now(), after.shards());
+        let started = Instant::now();
+        let shards = after.shards();
         let freshness = match applied.take().filter(|_| started < confirmed_at + CONFIRM_INTERVAL) {
             Some(index) => Freshness::After(index),
             None => Freshness::Linearizable,
@@ -170,9 +178,10 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
                 }
                 feed.release(shards - served);
                 let count = events.len();
-                let work = match fits {
-                    true => feed.publish(events, page.reservation, served),
-                    false => feed.skip(&events),
+                let work = if fits {
+                    feed.publish(events, page.reservation, served)
+                } else {
+                    feed.skip(&events)
                 };
                 feed.positions.advance(served, position);
                 applied = Some(if more { 0 } else { index });

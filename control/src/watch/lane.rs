@@ -113,7 +113,9 @@ impl Lane {
 
     /// Starts to read one page from the group.
     fn start_read(&self, subject: &Subject, after: Positions, pause: Duration) -> EventSource {
-        let (node, gid, range) = (Arc::clone(&subject.node), self.gid, subject.range.clone());
+        let node = Arc::clone(&subject.node);
+        let gid = self.gid;
+        let range = subject.range.clone();
         let read = Read::Changes { range, after: Some(after), previous: subject.previous };
         let read = if subject.has_started { across_compactions(&node, read) } else { read };
         let query = Query { collection: subject.collection, shards: self.shards, read };

@@ -66,11 +66,12 @@ struct Subject {
 
 impl Watch for Control {
     async fn watch(&self, call: Call, request: WatchRequest) -> Result<WatchStream, RequestError> {
-        let (cluster, steps) = (self.node.cluster()?, Steps::new(call));
+        let cluster = self.node.cluster()?;
+        let steps = Steps::new(call);
         request.cursor.as_deref().map_or(Ok(()), cursor::check_syntax)?;
         let target = self.watchable(&steps, &request).await?;
         let key = request.range.as_key();
-        let shards = key.map_or(target.shards(), |key| ShardSet::from_iter([target.shard(key)]));
+        let shards = key.map_or(target.shards(), |key| [target.shard(key)].into_iter().collect());
         let format = CursorFormat::new(cluster.id, target);
         let positions = match &request.cursor {
             Some(cursor) if request.check_cursor => {
@@ -79,15 +80,15 @@ impl Watch for Control {
             Some(cursor) => format.parse(cursor, shards)?,
             None => self.current_positions(&steps, target, shards).await?,
         };
-        let (node, feeds, collection) =
-            (Arc::clone(&self.node), Arc::clone(&self.feeds), target.id);
+        let node = Arc::clone(&self.node);
+        let collection = target.id;
         let WatchRequest { range, previous, progress, progress_interval, .. } = request;
         let account = Account::current();
         let budget =
             account.as_ref().map_or(&node.options.memory.responses, Account::budget).clone();
         let subject = Subject {
             node,
-            feeds,
+            feeds: Arc::clone(&self.feeds),
             budget,
             collection,
             range,
@@ -134,7 +135,8 @@ impl Control {
         shards: ShardSet,
     ) -> Result<Positions, RequestError> {
         let replies = loop {
-            let (read, call) = (probe(None), steps.read());
+            let read = probe(None);
+            let call = steps.read();
             match self
                 .router
                 .query(call.clone(), target, shards, read, Consistency::Linearizable)
@@ -173,7 +175,8 @@ impl Control {
         let is_hashed = target.layout() == Layout::Hashed;
         let timeout =
             steps.read().timeout.min(if is_hashed { CHECK_TIMEOUT } else { Duration::MAX });
-        let (call, read) = (steps.read().read_within(timeout), probe(Some(positions.clone())));
+        let call = steps.read().read_within(timeout);
+        let read = probe(Some(positions.clone()));
         match self
             .router
             .query(call, target, positions.shards(), read, Consistency::Linearizable)

@@ -62,9 +62,12 @@ impl RangeIndex {
             from.take_while(|(center, _)| center.starts_with(prefix))
         });
         let last = || (key.clone(), u64::MAX);
-        let bounded = near.flat_map(move |(center, bounds)| match key < center {
-            true => bounds.starts.range(..=last()),
-            false => bounds.ends.range((Bound::Excluded(last()), Bound::Unbounded)),
+        let bounded = near.flat_map(move |(center, bounds)| {
+            if key < center {
+                bounds.starts.range(..=last())
+            } else {
+                bounds.ends.range((Bound::Excluded(last()), Bound::Unbounded))
+            }
         });
         let single = self.keys.range((key.clone(), 0)..=last());
         single.chain(self.endless.range(..=last())).chain(bounded).map(|(_, id)| *id)

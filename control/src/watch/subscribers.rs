@@ -37,11 +37,18 @@ struct Subscriber {
 
 impl Subscribers {
     pub(super) fn add(&mut self, range: KeyRange, joined: Positions) -> u64 {
-        let (id, waker) = (self.next_id, Waker::noop().clone());
+        let id = self.next_id;
         self.next_id += 1;
         self.index.insert(id, &range);
-        let (events, bytes, detached_at) = Default::default();
-        self.all.insert(id, Subscriber { range, joined, events, bytes, waker, detached_at });
+        let subscriber = Subscriber {
+            range,
+            joined,
+            events: Vec::new(),
+            bytes: 0,
+            waker: Waker::noop().clone(),
+            detached_at: None,
+        };
+        self.all.insert(id, subscriber);
         id
     }
 
@@ -91,14 +98,16 @@ impl Subscribers {
         feed: &Positions,
         served: ShardSet,
     ) -> usize {
-        let (version, mut slow, mut queued) = (event.row.version, Vec::new(), 0);
+        let version = event.row.version;
+        let mut slow = Vec::new();
+        let mut queued = 0;
         for id in self.index.matching(&event.row.key) {
             let Some(subscriber) = self.all.get_mut(&id) else { continue };
             if subscriber.joined.get(event.shard).is_none_or(|joined| version <= joined) {
                 continue;
             }
             let is_new_version =
-                subscriber.events.last().is_some_and(|it| it.row.version != version);
+                subscriber.events.last().is_some_and(|last| last.row.version != version);
             if is_new_version && subscriber.bytes >= or_tiny(QUEUE_BYTES_MAX, 1) {
                 slow.push(id);
                 continue;
@@ -120,8 +129,10 @@ impl Subscribers {
 
     /// Detaches the subscribers of any of `shards`.
     pub(super) fn detach_from(&mut self, shards: ShardSet, feed: &Positions) {
-        let affected = self.all.iter().filter(|(_, it)| it.joined.shards().overlaps(shards));
-        for id in Vec::from_iter(affected.map(|(id, _)| *id)) {
+        let affected =
+            self.all.iter().filter(|(_, subscriber)| subscriber.joined.shards().overlaps(shards));
+        let ids: Vec<_> = affected.map(|(id, _)| *id).collect();
+        for id in ids {
             self.detach(id, feed);
         }
     }
@@ -129,7 +140,8 @@ impl Subscribers {
     /// Detaches the subscribers of the keys of `events`, which follow the positions `feed`.
     pub(super) fn detach_matching(&mut self, events: &[Event], feed: &Positions) {
         for event in events {
-            for id in Vec::from_iter(self.index.matching(&event.row.key)) {
+            let ids: Vec<_> = self.index.matching(&event.row.key).collect();
+            for id in ids {
                 self.detach(id, feed);
             }
         }
@@ -140,7 +152,9 @@ impl Subscribers {
     }
 
     fn detach(&mut self, id: u64, feed: &Positions) {
-        let Some(subscriber) = self.all.get_mut(&id).filter(|it| it.detached_at.is_none()) else {
+        let Some(subscriber) =
+            self.all.get_mut(&id).filter(|subscriber| subscriber.detached_at.is_none())
+        else {
             return;
         };
         subscriber.detached_at = Some(feed.of(subscriber.joined.shards()));

@@ -76,8 +76,10 @@ impl PartSender {
     }
 
     fn start(&self, batch: Batch) -> Attempt {
-        let (control, cluster) = (Arc::clone(&self.control), Arc::clone(&self.cluster));
-        let (gid, parts) = (self.gid, batch.parts.clone());
+        let control = Arc::clone(&self.control);
+        let cluster = Arc::clone(&self.cluster);
+        let gid = self.gid;
+        let parts = batch.parts.clone();
         let mut call = Box::pin(async move {
             let (first, following) = parts.split_first().expect("an empty batch is not sent");
             let call = control.call_leader(&cluster, gid, first, following);

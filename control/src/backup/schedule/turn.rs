@@ -72,8 +72,8 @@ impl Drop for Turn<'_> {
 
 /// Returns the positions of the other nodes that want a turn.
 async fn queue(node: &Node, cluster: &Cluster) -> Vec<Position> {
-    let peers = Vec::from_iter(cluster.view().peers.keys().copied());
-    let requests = Vec::from_iter(peers.into_iter().map(|id| position_of(node, cluster, id)));
+    let peers: Vec<_> = cluster.view().peers.keys().copied().collect();
+    let requests: Vec<_> = peers.into_iter().map(|id| position_of(node, cluster, id)).collect();
     join_all(requests).await.into_iter().flatten().collect()
 }
 

@@ -127,7 +127,7 @@ pub(in crate::backup) async fn start(
 
 impl CollectionView {
     fn read(&self, read: Read) -> Fallible<Reply> {
-        let shards = ShardSet::from_iter([self.shard]);
+        let shards: ShardSet = [self.shard].into_iter().collect();
         let query = Query { collection: self.collection, shards, read };
         Ok(self.view.query(&query)?.map_err(RequestError::from)?)
     }

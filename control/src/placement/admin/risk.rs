@@ -14,11 +14,11 @@ use crate::placement::policy;
 
 /// Returns a warning for each zone that some group needs in `future`, but does not need `now`.
 pub(super) fn warnings(now: &Topology, future: &Topology) -> Vec<String> {
-    let zones = BTreeSet::from_iter(future.members().filter_map(|(id, _)| future.zone(id)));
+    let zones: BTreeSet<_> = future.members().filter_map(|(id, _)| future.zone(id)).collect();
     let warning = |zone: &Zone| {
         let is_new_risk = |gid: &GroupId| needs(future, *gid, zone) && !needs(now, *gid, zone);
-        let groups =
-            Vec::from_iter(future.groups.keys().copied().filter(is_new_risk).map(|gid| gid.0));
+        let groups: Vec<_> =
+            future.groups.keys().copied().filter(is_new_risk).map(|gid| gid.0).collect();
         (!groups.is_empty())
             .then(|| format!("after this change, {}", zone_risk(zone.as_str(), &groups)))
     };

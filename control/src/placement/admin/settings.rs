@@ -50,14 +50,16 @@ pub(super) fn check_leader_zone(
     settings: &[PlacementSetting],
 ) -> Result<(), RequestError> {
     let zones = topology.active().filter_map(|id| topology.zone(id));
-    let zones = BTreeSet::from_iter(zones.map(Zone::as_str));
+    let zones: BTreeSet<_> = zones.map(Zone::as_str).collect();
     for setting in settings {
         if let PlacementSetting::LeaderZone(Some(zone)) = setting
             && !zones.contains(zone.as_str())
         {
-            let advice = match zones.is_empty() {
-                true => "set node.zone on the nodes first".to_owned(),
-                false => format!("choose one of {}", Vec::from_iter(zones).join(", ")),
+            let advice = if zones.is_empty() {
+                "set node.zone on the nodes first".to_owned()
+            } else {
+                let names: Vec<_> = zones.into_iter().collect();
+                format!("choose one of {}", names.join(", "))
             };
             let why = format!("zone {zone} has no active node; {advice}");
             return Err(RequestError::ChangeRefused(why));
