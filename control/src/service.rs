@@ -108,7 +108,7 @@ impl Auth for Control {
 impl Monitor for Control {
     fn status(&self) -> Status {
         let member = self.node.member.get();
-        let cluster = member.map(|cluster| placement::overview::of(&self.node, cluster));
+        let cluster = member.map(|cluster| placement::overview::build(&self.node, cluster));
         Status { cluster, ..self.node.status() }
     }
 

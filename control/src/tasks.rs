@@ -127,7 +127,7 @@ impl Control {
             let state = Arc::clone(&meta.borrow());
             let until = Instant::now() + CATCH_UP_TIMEOUT;
             let is_new = !adopted.founded && self.node.learn_from(cluster, &state).await.is_ok();
-            let is_settling = || !overview::of(&self.node, cluster).steps.is_empty();
+            let is_settling = || !overview::build(&self.node, cluster).steps.is_empty();
             while is_new && Instant::now() < until && is_settling() {
                 sleep(CATCH_UP_POLL_INTERVAL).await;
             }

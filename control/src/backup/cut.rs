@@ -53,7 +53,7 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    pub(super) fn of(node: &Node) -> Self {
+    pub(super) fn for_node(node: &Node) -> Self {
         let round_trip = node.peers.round_trips().cluster;
         let ms = Duration::from_millis;
         // A view must also last while the other groups confirm, and until the copy request arrives.
@@ -102,7 +102,7 @@ impl Control {
                 Ok(Err(last)) => failure = last,
                 Err(_) => break,
             }
-            let pause = Timeouts::of(&self.node).pause;
+            let pause = Timeouts::for_node(&self.node).pause;
             sleep(pause.min(deadline.saturating_duration_since(Instant::now()))).await;
         }
         Err(failure)
@@ -123,7 +123,7 @@ impl Control {
         attempt.all(Step::CatchUp, empty).await?;
         let read = async {
             attempt.all(Step::Hold, empty).await?;
-            let call = Call::within(Timeouts::of(&self.node).response);
+            let call = Call::within(Timeouts::for_node(&self.node).response);
             self.router.catch_up_with_meta(cluster, call).await?;
             Ok::<_, RequestError>(cluster.meta()?)
         };
@@ -219,7 +219,7 @@ pub(super) async fn bounded<T>(
     node: &Node,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    let limit = Timeouts::of(node).response;
+    let limit = Timeouts::for_node(node).response;
     timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("the node did not respond")))
 }
 

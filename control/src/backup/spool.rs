@@ -95,7 +95,7 @@ pub(super) async fn take_step(
     let key = (id(&request.id)?, group.gid);
     let views = &spools.views;
     let timed_out = || unavailable("timed out waiting for the other groups");
-    let timeouts = Timeouts::of(&spools.node);
+    let timeouts = Timeouts::for_node(&spools.node);
     match request.step() {
         _ if group.gid == GroupId::META => {
             Err(Status::invalid_argument("the meta group has no shards"))

@@ -55,7 +55,7 @@ pub(crate) async fn execute(
             let resharded = sharding::admin::execute(router, &cluster, call, request, dry_run);
             let mut response = Box::pin(resharded).await?;
             if let (&AdminOp::AddGroup { replicas }, Some(gid)) = (op, response.plan.group) {
-                response.warnings = risk::of_new_group(&topology, &health, GroupId(gid), replicas);
+                response.warnings = risk::for_new_group(&topology, &health, GroupId(gid), replicas);
             }
             return Ok(response);
         }

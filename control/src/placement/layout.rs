@@ -87,7 +87,7 @@ impl Site {
 impl Layout {
     /// Combines the recorded zones with the observed boot ids. A node whose boot id is unknown has
     /// a machine of its own.
-    pub(super) fn of(topology: &Topology, health: &Health) -> Self {
+    pub(super) fn new(topology: &Topology, health: &Health) -> Self {
         let mut zones = BTreeMap::new();
         let mut machines = BTreeMap::new();
         let sites = topology.members().map(|(id, _)| {

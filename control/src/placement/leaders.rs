@@ -62,7 +62,7 @@ pub(super) fn spread(
     health: &Health,
     now: &BTreeMap<GroupId, NodeId>,
 ) -> BTreeMap<GroupId, NodeId> {
-    let layout = Layout::of(topology, health);
+    let layout = Layout::new(topology, health);
     let mut leaders = now.clone();
     let meta_leader = leaders.remove(&GroupId::META);
     let in_zone = |id: &NodeId| layout.site(*id).in_leader_zone;
@@ -233,7 +233,7 @@ impl Balancer {
         if now - *self.unbalanced_since.get_or_insert(now) < BALANCE_AFTER {
             return BTreeMap::new();
         }
-        let layout = Layout::of(topology, &health);
+        let layout = Layout::new(topology, &health);
         for (&(id, _), &since) in &self.fit_since {
             if layout.site(id).in_leader_zone && now - since < FIT_FOR {
                 health.fit_to_lead.remove(&id);

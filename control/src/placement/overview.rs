@@ -20,7 +20,7 @@ use raft::group::view::Cluster;
 use raft::node::Node;
 
 /// Builds the overview without contacting other nodes or touching the disk.
-pub(crate) fn of(node: &Node, cluster: &Cluster) -> Overview {
+pub(crate) fn build(node: &Node, cluster: &Cluster) -> Overview {
     let meta = &*cluster.meta().unwrap_or_default();
     let topology = &*newest_topology(cluster, meta);
     let health = Health::observe(node, cluster, topology);

@@ -69,7 +69,7 @@ fn size(topology: &Topology, group: GroupId, own: Option<usize>) -> Option<usize
 /// are chosen by where the data is.
 pub(crate) fn next(topology: &Topology, health: &Health) -> Option<Move> {
     let loads = loads(topology);
-    let layout = Layout::of(topology, health);
+    let layout = Layout::new(topology, health);
     let choices = choices(topology, health, &layout, &loads);
     choices.iter().find_map(Choice::step).or_else(|| {
         let (&Choice { group, placement, .. }, to) = spread(&choices, &mut Swaps::new())?;
@@ -86,7 +86,7 @@ fn choices<'a>(
     loads: &'a Loads,
 ) -> Vec<Choice<'a>> {
     let groups = topology.groups.keys().rev();
-    groups.filter_map(|group| Choice::of(topology, health, layout, loads, *group)).collect()
+    groups.filter_map(|group| Choice::new(topology, health, layout, loads, *group)).collect()
 }
 
 /// A possible move of one replica, between two positions in the list of reachable hosts.
@@ -160,7 +160,7 @@ pub(crate) fn initial_voters(
     let count = odd(size(topology, DATA, own_size).unwrap_or(nodes.len()));
     let is_fit = |id| health.usable_bytes.get(&id).is_some_and(|free| *free > 0);
     let rank = |id, cost| (health.dead.contains(&id), !is_fit(id), cost, loads.get(&id));
-    let layout = Layout::of(&with_reported_zones(topology, health), health);
+    let layout = Layout::new(&with_reported_zones(topology, health), health);
     let voters: BTreeSet<_> =
         layout.choose(nodes, count, zone_cap(count), rank).into_iter().collect();
     majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
@@ -172,13 +172,13 @@ pub(crate) fn initial_voters(
 /// Every status request calls this, so each round advances all groups to keep it cheap.
 pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = with_reported_zones(topology, health);
-    let layout = Layout::of(&future, health);
+    let layout = Layout::new(&future, health);
     future.groups.values_mut().for_each(|group| group.state = group.state.max(GroupState::Active));
     for _ in 0..ROUNDS_MAX {
         let version = future.version;
         let mut loaded = loads(&future);
         for &group in topology.groups.keys().rev() {
-            let choice = Choice::of(&future, health, &layout, &loaded, group);
+            let choice = Choice::new(&future, health, &layout, &loaded, group);
             if let Some(step) = choice.and_then(|choice| choice.step()) {
                 future.apply(&TopologyChange::Place(step));
                 loaded = loads(&future);
@@ -212,7 +212,7 @@ fn spread_at_once(
     let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
     future.groups.get_mut(&group)?.replicas.insert(to, replica);
     let loads = loads(future);
-    let choice = Choice::of(future, health, layout, &loads, group)?;
+    let choice = Choice::new(future, health, layout, &loads, group)?;
     let chosen = choice.chosen();
     let voters = choice.voters(&chosen);
     let placement = future.groups.get_mut(&group)?;
@@ -272,7 +272,7 @@ struct Choice<'a> {
 
 impl<'a> Choice<'a> {
     /// Returns `None` if the group must not change, because it is forming or has no desired size.
-    fn of(
+    fn new(
         topology: &'a Topology,
         health: &'a Health,
         layout: &'a Layout,

@@ -101,7 +101,7 @@ pub(in crate::backup) async fn start(
         Ok(shard @ ..SHARDS) if group.gid != GroupId::META => ShardId(shard),
         _ => return Err(Status::invalid_argument("the group has no such shard")),
     };
-    group.catch_up(Timeouts::of(&spools.node).step).await.map_err(unavailable)?;
+    group.catch_up(Timeouts::for_node(&spools.node).step).await.map_err(unavailable)?;
     let view = group.state().map_err(unavailable)?;
     let view = view.ok_or_else(|| unavailable("the replica is closed"))?;
     let source = CollectionView { view, shard, collection };

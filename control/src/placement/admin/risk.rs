@@ -26,7 +26,7 @@ pub(super) fn warnings(now: &Topology, future: &Topology) -> Vec<String> {
 }
 
 /// Returns the warnings for adding the group `gid` with `size` replicas, unless it exists already.
-pub(super) fn of_new_group(
+pub(super) fn for_new_group(
     now: &Topology,
     health: &Health,
     gid: GroupId,

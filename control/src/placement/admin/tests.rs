@@ -44,7 +44,7 @@ fn a_change_warns_only_about_the_risk_that_it_adds() {
 #[test]
 fn a_new_group_warns_if_it_has_too_many_replicas_for_the_zones() {
     let (topology, health) = cluster("aaaabc");
-    let add = |size| risk::of_new_group(&topology, &health, GroupId(2), size);
+    let add = |size| risk::for_new_group(&topology, &health, GroupId(2), size);
     assert_eq!(add(None), [""; 0]);
     assert_eq!(
         add(Some(5)),

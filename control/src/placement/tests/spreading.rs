@@ -71,7 +71,7 @@ impl Model {
     /// differ by at most one.
     fn is_spread(&self) -> bool {
         let Self { topology, health } = self;
-        let layout = Layout::of(topology, health);
+        let layout = Layout::new(topology, health);
         let is_apart = |it: &Placement| {
             let colocated = |id| layout.colocated(id, it.nodes(Phase::is_member));
             let most = it.nodes(Phase::is_member).map(colocated).max().unwrap();
