@@ -34,11 +34,13 @@ impl Bootstrap<'_> {
         if self.cluster.meta()?.cluster().is_some() {
             return Ok(Step::Idle);
         }
+
         // The state may merely lag behind the log, and the settings must not be written twice.
         self.router.catch_up_with_meta(self.cluster, INTERNAL_CALL).await?;
         if self.cluster.meta()?.cluster().is_some() {
             return Ok(Step::Idle);
         }
+
         // A restore, or a cluster without groups, needs the latest cluster version. Every initial
         // member must therefore have reported that it supports it.
         let restoring = self.cluster.topology().restoring;
@@ -46,12 +48,14 @@ impl Bootstrap<'_> {
             // A backup may hold anything that this build can store.
             self.cluster.check_supported(version::LATEST)?;
         }
+
         // The settings come first. Otherwise a crash between the two writes would leave a cluster
         // that looks as if an older release had bootstrapped it.
         self.write_initial_settings().await?;
         if let Some(backup) = restoring {
             self.propose_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
         }
+
         let members = self.adopted.members().map(|(id, member)| (id, member.clone())).collect();
         let operation = MetaOperation::Bootstrap {
             cluster: self.adopted.cluster_id,

@@ -77,6 +77,7 @@ impl Reconciler<'_> {
         {
             return Ok(Step::Idle);
         }
+
         let known = self.group.read(state::View::known_shards)?;
         let mut missing = view.shards_of(gid);
         missing.retain(|(shard, _)| !known.contains(*shard));
@@ -84,11 +85,14 @@ impl Reconciler<'_> {
             assigned.store(view.config.0, Relaxed);
             return Ok(Step::Idle);
         };
+
         // A shard that moved here may seem missing only because its entries are not visible yet.
         self.group.catch_up(INTERNAL_CALL.timeout).await?;
         if self.group.read(state::View::known_shards)? != known {
             return Ok(Step::Again);
         }
+
+        // A new group must fence all earlier drops before it gets its first shard.
         lifecycle::prepare(self.group, &view).await?;
         let shards: Vec<_> =
             missing.iter().filter(|(_, other)| *other == epoch).map(|(shard, _)| *shard).collect();

@@ -73,6 +73,7 @@ impl Monitoring for MonitoringService {
         let name = peer_name(&request)?;
         let route = request.get_ref().route.as_ref();
         check_route(cluster, route, &name.0).map_err(Status::permission_denied)?;
+
         let topic = match request.get_ref().topic() {
             report_request::Topic::Status => Topic::Status,
             report_request::Topic::Stats => Topic::Stats,
@@ -83,6 +84,7 @@ impl Monitoring for MonitoringService {
                 return Err(Status::invalid_argument("the topic is unknown"));
             }
         };
+
         let json = self.reporter.get().and_then(|report| report(topic));
         let json = json.ok_or_else(|| Status::unavailable("this node serves no clients"))?;
         Ok(Response::new(ReportResponse { json }))

@@ -43,6 +43,7 @@ impl Control {
             node: Arc::clone(&self.node),
             reporter: Arc::clone(&self.reporter),
         });
+
         let control = Arc::clone(self);
         let on_open = move |cluster: &Arc<Cluster>, adopted: Adopted| {
             let node = Arc::clone(&control.node);
@@ -51,6 +52,7 @@ impl Control {
                 Arc::clone(&control).run_group_loops(cluster, group, adopted.clone())
             });
         };
+
         self.node.start(
             Arc::clone(&self.router),
             Routes::new(backup).add_service(sharding).add_service(monitoring),
@@ -74,6 +76,7 @@ impl Control {
             let stored = node.stored_groups().await.into_iter().collect();
             cluster.for_each_group(stored, reconcile).await;
         };
+
         tokio::join!(
             biased;
             replicas,
@@ -97,6 +100,7 @@ impl Control {
         let cluster = &*cluster;
         let group = &group;
         let adopted = &adopted;
+
         let mover = Mover { router, cluster, group }.run();
         let reconcile = async {
             if group.gid == GroupId::META {
@@ -109,6 +113,7 @@ impl Control {
             let maintainer = Box::pin(Maintainer { router, cluster, group, warnings }.run());
             tokio::join!(biased; Reconciler { router, cluster, group }.run(), mover, maintainer);
         };
+
         let driver = Box::pin(Driver { router, cluster, group }.run());
         tokio::join!(biased; reconcile, driver, self.catch_up(cluster, group, adopted));
     }
@@ -119,10 +124,12 @@ impl Control {
         while group.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
             sleep(CATCH_UP_POLL_INTERVAL).await;
         }
+
         if let Some(mut meta) = group.store.meta() {
             self.auth.caught_up(Instant::now());
             // No shard has an owner until the bootstrap is applied.
             drop(meta.wait_for(|meta| meta.cluster().is_some()).await);
+
             // All initial members vote at first, but `cluster.replicas` may ask for fewer.
             let state = Arc::clone(&meta.borrow());
             let until = Instant::now() + CATCH_UP_TIMEOUT;
@@ -132,6 +139,7 @@ impl Control {
                 sleep(CATCH_UP_POLL_INTERVAL).await;
             }
         }
+
         // In an idle group, a replica is up to date even if the leader cannot connect to it, for
         // example because of a stale DNS record. It would be of no use to a majority.
         while !group.is_replicating() {

@@ -89,6 +89,7 @@ pub(crate) async fn run(control: &Control, cluster: &Cluster) {
     let auth = &control.auth;
     let started = Instant::now();
     let step = || async {
+        // Catching up proves freshness only as of its start, so the time is read first.
         let as_of = Instant::now();
         let is_on = cluster.topology().auth_enabled;
         let contact = *auth.contact.lock();
@@ -100,6 +101,7 @@ pub(crate) async fn run(control: &Control, cluster: &Cluster) {
             (_, Ok(meta)) if is_on => meta.catch_up(POLL_INTERVAL + latency).await.is_ok(),
             _ => false,
         };
+
         if is_fresh {
             auth.caught_up(as_of);
             report_use(control, cluster).await;
@@ -111,6 +113,7 @@ pub(crate) async fn run(control: &Control, cluster: &Cluster) {
         }
         Ok(Step::Idle)
     };
+
     sleep(POLL_INTERVAL).await;
     ControlLoop::every(POLL_INTERVAL).run(step).await;
 }

@@ -87,6 +87,7 @@ impl Control {
         let deadline = Instant::now() + call.timeout;
         cluster.check_supported(version::BACKUPS)?;
         self.router.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
+
         let mut failure = retryable_error("timed out");
         while Instant::now() < deadline {
             match tokio::time::timeout_at(deadline, self.try_cut(&cluster, format_max)).await {
@@ -102,6 +103,7 @@ impl Control {
                 Ok(Err(last)) => failure = last,
                 Err(_) => break,
             }
+
             let pause = Timeouts::for_node(&self.node).pause;
             sleep(pause.min(deadline.saturating_duration_since(Instant::now()))).await;
         }
@@ -113,14 +115,19 @@ impl Control {
         if groups.is_empty() {
             return Err(RequestError::NoGroups);
         }
+
         let leader_of =
             |&gid| Ok((gid, leader(cluster, gid).map_err(|status| group_error(gid, &status))?));
         let leaders = groups.iter().map(leader_of).collect::<Result<_, RequestError>>()?;
         let id = BackupId(self.node.world.entropy.id());
         let attempt = Attempt { control: self, cluster, id, leaders };
         let empty = |_| peer::CutRequest::default();
+
         // Check first that every group responds, so that no writes are held back in vain.
         attempt.all(Step::CatchUp, empty).await?;
+
+        // The meta group is read after all views are open and before any is confirmed, so that all
+        // of them show that instant (Y2).
         let read = async {
             attempt.all(Step::Hold, empty).await?;
             let call = Call::within(Timeouts::for_node(&self.node).response);
@@ -131,18 +138,21 @@ impl Control {
         // Confirm even after a failure, because that step releases the held proposals.
         let confirmed = attempt.all(Step::Confirm, empty).await;
         let meta = read.and_then(|meta| confirmed.map(|()| meta))?;
+
         let owners = meta.owners();
         if meta.groups != groups
             || owners.values().map(ShardSet::len).sum::<usize>() < SHARDS.into()
         {
             return Err(retryable_error("groups are being added or removed"));
         }
+
         let extension = meta.backup_extension();
         let extended = format_max >= 2 && meta.topology.cluster_version >= version::COORDINATION;
         if !extended && extension != Extension::default() {
             let why = NEEDS_FORMAT_2.to_owned();
             return Err(RequestError::BackupFailed { why, retryable: false });
         }
+
         let selection = |gid| peer::CutRequest {
             shards: owners.get(&gid).map(ToString::to_string),
             next_collection: meta.next_collection.0,
@@ -154,6 +164,7 @@ impl Control {
             super::release(&self.spools, id).await;
             return Err(failure);
         }
+
         let spools = attempt.leaders.iter().map(|(gid, node)| Spool { group: gid.0, node: node.0 });
         let manifest = meta.manifest(id, cluster.group(GroupId::META)?.clock_ms());
         Ok(Backup::new(manifest, extended.then_some(extension), spools.collect()))
@@ -172,6 +183,7 @@ impl Control {
         // data group since the cut.
         let route = Some(cluster.route(GroupId::META, node));
         let request = peer::FetchRequest { route, id: id.0.to_vec().into(), group, offset };
+
         let fetch = async {
             if node == cluster.me {
                 return spool::read(&self.spools, &request).await;
@@ -210,6 +222,7 @@ impl Attempt<'_> {
             };
             async move { bounded(&control.node, taken).await.map_err(|why| group_error(gid, &why)) }
         };
+
         let steps: Vec<_> = leaders.iter().map(take).collect();
         join_all(steps).await.into_iter().collect()
     }

@@ -60,11 +60,13 @@ impl Control {
             let Some((target, _)) = read.await? else {
                 return Err(RequestError::NoSuchCollection { name });
             };
+
             let group = cluster.meta()?.owner(target.shard(b"")).ok_or(RequestError::NoGroups)?;
             if matches!(cluster.access(group), Ok(Access::Remote(_))) {
                 let timeout = steps.read().timeout;
                 self.router.require_version(cluster, version::ETCD_SNAPSHOTS, timeout).await?;
             }
+
             match bounded(&self.node, self.start_download(cluster, group, target)).await {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(_) if steps.read().timeout > 2 * RETRY_INTERVAL => sleep(RETRY_INTERVAL).await,
@@ -91,6 +93,7 @@ impl Control {
             Access::Local(_) => cluster.me,
             Access::Remote(_) => leader(cluster, gid)?,
         };
+
         // It exists before the spool does, because this future may be dropped at any point.
         let download = Download {
             control: self.shared(),
@@ -99,6 +102,7 @@ impl Control {
             frames: Bytes::new(),
             offset: 0,
         };
+
         let request = peer::ExportRequest {
             route: Some(cluster.route(gid, node)),
             id: download.id.0.to_vec().into(),
@@ -111,6 +115,7 @@ impl Control {
                 client(cluster, node, |peer| &peer.read)?.export(request).await?.into_inner()
             }
         };
+
         let blobs = stream::try_unfold(download, |mut download| async move {
             Ok(download.next_blob().await?.map(|blob| (blob, download)))
         });

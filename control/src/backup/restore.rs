@@ -106,6 +106,7 @@ impl Control {
         if meta_state(cluster)?.topology.restoring != Some(manifest.id) {
             return Err(NOT_AWAITED.to_owned());
         }
+
         for step in meta_steps(manifest, extension) {
             self.restore_meta(cluster, step).await?;
         }
@@ -114,9 +115,12 @@ impl Control {
         if meta.groups.is_empty() {
             return Err("the cluster has no data groups; set cluster.groups".to_owned());
         }
+
         let begin = |(gid, shards)| self.begin_load(cluster, &meta, gid, shards);
         let mut loads = try_join_all(meta.owners().into_iter().map(begin)).await?;
         let times = self.import_parts(cluster, manifest, &mut loads, parts).await?;
+
+        // The new sequence must exceed that of every shard, so it is chosen after the last part.
         let sequence = self.choose_sequence(cluster, manifest, &loads).await?;
         let time_ms = times.latest_ms;
         for load in &mut loads {
@@ -130,6 +134,8 @@ impl Control {
                 return Err(format!("group {} has not received all its parts", load.gid));
             }
         }
+
+        // This step lets the cluster serve, so all groups must have their shards by now (Y3).
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
     }
 
@@ -172,11 +178,13 @@ impl Control {
                         self.send(cluster, load.gid, skip.clone()).await?;
                     }
                 }
+
                 times.add(&part);
                 loads.iter_mut().for_each(|load| load.queue_share(&part));
             }
             try_join_all(loads.iter_mut().map(Load::send)).await?;
         }
+
         try_join_all(loads.iter_mut().map(Load::flush)).await?;
         Ok(times)
     }
@@ -301,6 +309,7 @@ fn meta_steps(manifest: &Manifest, extension: Option<&Extension>) -> Vec<Restore
     let quotas: Vec<_> = extension.into_iter().flat_map(|added| added.quotas.clone()).collect();
     let roles: Vec<_> = manifest.roles.clone().into_iter().collect();
     let certificates: Vec<_> = manifest.certificates.clone().into_iter().collect();
+
     let mut steps = vec![collections(&[])];
     steps.extend(manifest.collections.chunks(ITEMS_PER_ENTRY).map(collections));
     steps.extend(settings.chunks(ITEMS_PER_ENTRY).map(|chunk| Restore::Settings(chunk.to_vec())));
@@ -335,6 +344,7 @@ impl Load {
         let shards = self.shards;
         let is_own = |end: &&End| end.sequences.iter().all(|(shard, _)| shards.contains(*shard));
         part.end.iter().filter(is_own).for_each(|end| self.add(end));
+
         let rows = part
             .rows
             .iter()

@@ -96,6 +96,7 @@ pub(super) async fn take_step(
     let views = &spools.views;
     let timed_out = || unavailable("timed out waiting for the other groups");
     let timeouts = Timeouts::for_node(&spools.node);
+
     match request.step() {
         _ if group.gid == GroupId::META => {
             Err(Status::invalid_argument("the meta group has no shards"))
@@ -107,6 +108,8 @@ pub(super) async fn take_step(
         Step::Hold => {
             let held = hold(&group, &timeouts).await?;
             views.lock().insert(key, held);
+
+            // The coordinator may fail before the next steps, so the view expires by itself.
             let spools = Arc::clone(spools);
             tokio::spawn(async move {
                 sleep(timeouts.step).await;
@@ -119,6 +122,7 @@ pub(super) async fn take_step(
                 .lock()
                 .get_mut(&key)
                 .map(|held| (held.view.applied_index(), held.hold.take()));
+            // The hold must outlive the read round, or a new entry would fail the check.
             let (index, _hold) = taken.ok_or_else(timed_out)?;
             let read = group.reader.read_index(false, timeouts.step).await.map_err(unavailable)?;
             let is_unchanged = read.index <= index.map_err(unavailable)?;
@@ -147,7 +151,9 @@ fn admit(spools: &Spools, group: &Group) -> Result<(), Status> {
     let others = open.iter().filter(|(key, spool)| competes(key, spool));
     let others: Vec<_> =
         others.map(|(key, spool)| (spool.read_at.lock().elapsed(), key.0)).collect();
+    // `release` takes the same lock.
     drop(open);
+
     if others.len() >= BACKUPS_MAX {
         let abandoned = others.iter().max().filter(|(idle, _)| *idle > ABANDONED_AFTER);
         if let Some(&(_, id)) = abandoned {
@@ -205,6 +211,7 @@ async fn start(
     } else {
         SpoolSource::Direct(DirectSpool::new(node, store, encoder))
     };
+
     let read_at = Mutex::new(Instant::now());
     let spool = Arc::new(Spool { source, read_at, is_read: AtomicBool::new(false), etcd_slot });
     let weak = Arc::downgrade(&spool);
@@ -235,6 +242,7 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
             break Some(why);
         }
     };
+
     if let Some(why) = why {
         tracing::warn!(backup = %key.0, group = %key.1, why, "cancelled a backup");
     }
@@ -255,12 +263,14 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
              low on disk space"
         ))
     })?;
+
     // A client reads one spool at a time, so keep the backup's other unfinished spools alive too.
     for (other, sibling) in spools.open.lock().iter().filter(|(other, _)| other.0 == key.0) {
         if *other == key || !sibling.is_read.load(Ordering::Relaxed) {
             *sibling.read_at.lock() = Instant::now();
         }
     }
+
     let chunk = match &spool.source {
         SpoolSource::File(file) => file.read(offset).await,
         SpoolSource::Direct(direct) => direct.read(offset).await,

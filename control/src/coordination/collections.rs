@@ -29,6 +29,7 @@ impl Collections for Control {
             ..Settings::default()
         });
         let layout = wanted.layout;
+
         let (created, replay) = if wanted == Settings::default() {
             router.meta_write(cluster, steps.write(), CreateCollection(name.clone())).await?
         } else {
@@ -36,6 +37,7 @@ impl Collections for Control {
             let create = CatalogChange::Create { name: name.clone(), settings: wanted };
             router.meta_write(cluster, steps.write(), create).await?
         };
+
         match (created.verdict, settings) {
             (Verdict::TooLarge, _) => Err(RequestError::TOO_MANY_COLLECTIONS),
             (Verdict::Already, Some(_)) => {
@@ -87,12 +89,14 @@ impl Collections for Control {
         let steps = Steps::new(call);
         // The settings must be current even if this node's view has the collection.
         self.router.catch_up_with_meta(&*self.node.cluster()?, steps.read()).await?;
+
         let stats = |_| Some(Read::Stats);
         let read =
             self.router.read_collection(steps.read(), &name, Consistency::Linearizable, stats);
         let Some((target, replies)) = read.await? else {
             return Err(RequestError::NoSuchCollection { name });
         };
+
         let stats = Stats::sum(&replies);
         let mut revision = None;
         let mut position = None;
@@ -107,6 +111,7 @@ impl Collections for Control {
                 revision = Some(reply.revision);
             }
         }
+
         let quota_bytes = target.quota_bytes;
         Ok(Description { settings: target.settings, stats, revision, position, quota_bytes })
     }

@@ -50,6 +50,7 @@ impl RecentCounts {
             }
             None => read(router, call, &count).await?,
         };
+
         if let Counted { rows: rows @ REMEMBERED_ROWS_MIN.., revision: Some(revision) } = counted {
             let mut recent = self.0.lock();
             let Count { collection, range, .. } = count;
@@ -83,6 +84,7 @@ async fn read(router: &Router, call: Call, count: &Count) -> Result<Counted, Req
     else {
         return Ok(counted);
     };
+
     for reply in replies {
         let ReadOutput::Count(rows) = reply.found else { continue };
         counted.rows += rows;

@@ -36,6 +36,7 @@ impl Elections for Control {
             revision,
             is_first,
         };
+
         let mut existing = None;
         loop {
             let txn = valid(lock, claim(&candidate, existing.as_ref()));
@@ -44,6 +45,7 @@ impl Elections for Control {
                 let created = existing.as_ref().map_or(done.revision, created);
                 return Ok(ticket(created, done.revision, claimed_first(&done)));
             }
+
             existing = self.read_contender(steps.read(), lock, key.clone(), done.revision).await?;
             if let Some(row) = &existing
                 && value.as_ref().is_none_or(|value| *value == row.value)
@@ -68,6 +70,7 @@ impl Elections for Control {
                 }
                 Err(error) => return Err(error),
             };
+
             let Some((_, predecessor)) = queue.contenders.range(..&own).next_back().cloned() else {
                 return Ok(Some(queue.revision));
             };
@@ -132,6 +135,7 @@ fn claim(candidate: &Candidate, existing: Option<&Row>) -> Txn {
         keep: Keep::NOTHING,
         previous: false,
     };
+
     Txn {
         compare: vec![has_version(&candidate.key, existing.map_or(0, |row| row.version))],
         then: vec![TxnOp::Txn(Txn { compare: vec![none_ahead], ..Txn::default() }), put],

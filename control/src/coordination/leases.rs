@@ -69,6 +69,7 @@ impl Leases for Control {
             Err(RequestError::UpgradePending { .. }) => {}
             Err(error) => return Err(error),
         }
+
         // Older replicas cannot check the scope. This check misses a row that is bound meanwhile.
         match self.lease(steps.read(), collection.clone(), id, true).await {
             Ok(lease) if !scope.covers(&lease.keys) => Err(RequestError::LeaseOutOfScope),
@@ -123,6 +124,7 @@ impl Control {
     ) -> Result<Granted, RequestError> {
         let is_grant = matches!(op, LeaseOp::Grant { .. });
         let (executed, _) = self.router.submit(call, collection, Action::Lease(op)).await?;
+
         let outcome = &executed.outcome;
         match (outcome.verdict, LeaseId::new(outcome.number), &outcome.value) {
             (Verdict::Done, Some(id), Value::Bytes(value)) => {

@@ -13,12 +13,14 @@ pub(crate) async fn describe(node: &Node, name: &str) -> Option<LocalStore> {
     let gid = meta.owner(Layout::Ordered.shard(name, b""))?;
     let collection = meta.collection(name).filter(|found| found.settings.layout == Layout::Ordered);
     let quota_bytes = collection.and_then(|found| found.quota_bytes).unwrap_or(u64::MAX);
+
     let mut store = LocalStore {
         position: Some(LogPosition { group: gid, term: 0, index: 0 }),
         leader: node.live_leader(&cluster, gid),
         bytes_max: quota_bytes.min(node.options.storage.map_bytes as u64),
         ..LocalStore::default()
     };
+
     let Ok(group) = cluster.group(gid) else { return Some(store) };
     group.fresh().await;
     let query = Query {
@@ -29,6 +31,7 @@ pub(crate) async fn describe(node: &Node, name: &str) -> Option<LocalStore> {
     // These are a few lookups, so they need not queue behind the scans of an overloaded node.
     let read = group.state().and_then(|view| view.map(|view| view.query(&query)).transpose());
     let reply = read.map_err(|fault| node.fault(&fault)).ok()?;
+
     if let Some(Ok(Reply { found: ReadOutput::Stats(stats), revision, term, applied, .. })) = reply
     {
         store.position = Some(LogPosition { group: gid, term, index: applied });

@@ -179,6 +179,7 @@ impl Control {
             }],
             otherwise: Vec::new(),
         };
+
         let txn = valid(&request.lock, txn);
         transaction::run(&self.router, call, &txn).await
     }
@@ -217,6 +218,7 @@ impl Control {
             token,
             replay: joined.replay,
         };
+
         // The caller needs time to receive the response, and to renew its lease with the next call.
         let deadline = steps.started
             + (steps.call.timeout * 3 / 4).min(Duration::from_millis(lease.ttl_ms / 3));
@@ -234,6 +236,7 @@ impl Control {
                 .map(|token| queue.contenders.range(..(token, key.clone())).next_back().cloned());
             // Otherwise the memory of a queue's waiters would be quadratic in their number.
             drop(queue.contenders);
+
             match ahead {
                 // Since the first attempt, the contender may have lost the lock again.
                 Some(None) if joined.replay && revision.is_some() => revision = None,
@@ -249,6 +252,7 @@ impl Control {
                 _ => break,
             }
         }
+
         let left = match request.lease {
             LockLease::New(_) => self.leave_with_lease(steps, lock, lease.id).await,
             LockLease::Existing(_) if joined.succeeded => {
@@ -315,6 +319,7 @@ impl Control {
                 Read::Rows(RangeRead { range: range.clone(), revision, limit, keys_only: true });
             let page = self.read_ordered(steps.read(), &lock.collection, read).await?;
             let Some((ReadOutput::Rows { rows, more }, current)) = page else { return Ok(None) };
+
             let revision = *revision.get_or_insert(current);
             contenders.extend(rows.iter().filter_map(|row| contender(lock, depth, row)));
             match rows.last().filter(|_| more) {

@@ -53,14 +53,18 @@ pub(super) async fn open(
     let read = call.read_within(INTERNAL_CALL.timeout);
     let account = Account::current();
     let steps = Steps::new(call);
+
     let missing = || RequestError::NoSuchCollection { name: lock.collection.clone() };
     let mut queue = control.read_queue(&steps, &lock, depth, None).await?.ok_or_else(missing)?;
     let is_truncated = truncate(&mut queue);
     let holder = control.read_leader(steps.read(), &lock, &queue).await?;
+
+    // The watch starts at the queue's revision, so it misses no change since that read.
     let range = KeyRange::prefix(lock.prefix());
     let request = WatchRequest::after(&lock.collection, range, queue.revision);
     let messages =
         control.watch(steps.read(), WatchRequest { is_checked: true, ..request }).await?;
+
     let observer = Observer {
         control,
         lock,
@@ -146,6 +150,7 @@ impl Observer {
                 self.events.extend(message.events);
                 continue;
             };
+
             let first = self.queue.contenders.first().cloned();
             let mut is_rewritten = false;
             while let Some(event) = self.events.pop_front_if(|event| event.row.version == revision)
@@ -160,6 +165,7 @@ impl Observer {
                 }
             }
             self.queue.revision = revision;
+
             if self.is_truncated && self.queue.contenders.is_empty() {
                 self.refill().await?;
             }

@@ -28,11 +28,14 @@ pub(crate) async fn run(
     {
         return Ok(transacted);
     }
+
     let (executed, target) = router.submit(steps.write(), name, Action::Txn(txn.clone())).await?;
     let outcome = TxnOutcome::decode(&executed.outcome);
     let outcome = outcome.map_err(|_| RequestError::from_outcome(&executed.outcome))?;
     let succeeded = outcome.succeeded();
     let revision = outcome.revision;
+
+    // The transaction has committed, so a failed read only omits the results.
     let results = match TxnResults::without_reading(txn, &outcome) {
         Some(results) => Some(results),
         None => {
@@ -44,6 +47,7 @@ pub(crate) async fn run(
                 .map(|(results, _)| results)
         }
     };
+
     let results = results.map(|found| found.results);
     let replay = executed.replay;
     Ok(Transacted { succeeded, revision, results, replay, route: Some(executed.route) })
@@ -113,6 +117,7 @@ async fn query(
     let size = |result: &Result<Result<Vec<Reply>, _>, _>| {
         result.iter().flatten().flatten().map(|reply| reply.found.memory_bytes()).sum()
     };
+
     let account = Account::current()
         .unwrap_or_else(|| Account::new(&router.node.options.memory.responses, 1));
     let Ok(result) = account.read(call.timeout, attempt, size).await else {

@@ -105,6 +105,7 @@ fn due(
     let summary = view.summary();
     let mut served = Served::new(view);
     let mut steps = Vec::new();
+
     let fired = timers.fired(now, clock, |key| summary.lease(key));
     // An expiry that is proposed during an outage would commit ahead of the renewals.
     let commands_max = if clock.is_fresh() { COMMANDS_MAX } else { 0 };
@@ -115,6 +116,7 @@ fn due(
             steps.push(((shard, collection), Maintenance::Elapse { lease, renewal, ms }));
         }
     }
+
     for (_, partition) in summary.expiries().take_while(|(expiry_ms, _)| *expiry_ms <= now_ms) {
         if steps.len() == 2 * COMMANDS_MAX {
             break;

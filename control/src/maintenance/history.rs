@@ -67,11 +67,13 @@ impl Maintainer<'_> {
         if meta.topology.cluster_version < version::COORDINATION {
             return Ok(Step::Idle);
         }
+
         catalog.lock().update(&meta);
         let now_ms = self.group.now_ms();
         if self.group.admit_bytes(0).is_err() {
             self.trim_backlog(catalog, now_ms).await?;
         }
+
         let due = || {
             let catalog = catalog.lock();
             self.group.read(|view| {
@@ -125,6 +127,7 @@ impl Maintainer<'_> {
         let space_limit = self.space_limit();
         let horizon_ms = self.router.node.history_horizon_ms(self.group.gid).unwrap_or(0);
         let can_trim_newest = self.cluster.topology().cluster_version >= version::TRIM_NEWEST;
+
         for (collection, mut stored) in catalog.stored(view)? {
             let space_limit = space_limit.filter(|limit| stored.bytes > *limit);
             let name = catalog.kept.get(&collection).map(|(name, ..)| name);
@@ -135,6 +138,7 @@ impl Maintainer<'_> {
             if let Some(name) = name {
                 self.warn(name, &stored, now_ms.saturating_sub(before_ms), space_limit);
             }
+
             let includes_newest = can_trim_newest && hard_limit.is_some();
             for (shard, oldest) in stored.oldest {
                 let metadata = view.summary().metadata((shard, collection));
@@ -142,6 +146,7 @@ impl Maintainer<'_> {
                 trims.extend(step.map(|step| (oldest.time_ms, (shard, collection), step)));
             }
         }
+
         trims.sort_by_key(|(time_ms, ..)| *time_ms);
         Ok(trims
             .into_iter()
@@ -247,6 +252,7 @@ impl Catalog {
     fn switches(&self, view: &View) -> Result<Vec<(Partition, Maintenance)>, Fault> {
         let mut served = Served::new(view);
         let mut steps = Vec::new();
+
         let hashed = self.kept.iter().filter(|(_, (_, layout, _))| *layout == Layout::Hashed);
         let hashed: Vec<_> = hashed.map(|(id, _)| *id).collect();
         let shards = if hashed.is_empty() { Vec::new() } else { view.owned_shards()? };
@@ -255,6 +261,7 @@ impl Catalog {
         let starts = wanted.filter(|partition| view.summary().metadata(*partition).is_none());
         let starts =
             starts.map(|partition| (partition, Maintenance::StartHistory { ordered: false }));
+
         // A shard may arrive with the history of a collection that this node has not heard of yet.
         let is_unwanted = |id| id < self.next_collection && !self.kept.contains_key(&id);
         let stops = view
@@ -282,6 +289,7 @@ impl Catalog {
             if !served.contains((shard, collection))? {
                 continue;
             }
+
             let owned = match owned {
                 Some(owned) => owned,
                 None => *owned.insert(view.owned_shards()?.len() as u64),
@@ -300,6 +308,7 @@ impl Catalog {
                 parts,
                 oldest: Vec::new(),
             };
+
             let stored = all.entry(collection).or_insert(new);
             stored.bytes += view.history_bytes(shard, collection)?;
             stored.oldest.push((shard, oldest));

@@ -39,6 +39,7 @@ pub(crate) async fn execute(
     router.node.greet_all().await;
     let health = Health::observe(&router.node, &cluster, &topology);
     let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
+
     let (change, node) = match op {
         AdminOp::Drain(name) => mark(&topology, name, State::Draining)?,
         AdminOp::Shrink(name) => {
@@ -60,6 +61,7 @@ pub(crate) async fn execute(
             return Ok(response);
         }
     };
+
     let name = node.map(|id| cluster.name(id)).unwrap_or_default();
     let required = required_version(&change);
     let mut nodes = cluster.outdated(required);
@@ -69,6 +71,7 @@ pub(crate) async fn execute(
     if !nodes.is_empty() {
         return Err(RequestError::UpgradePending { nodes });
     }
+
     // Every change raises the version to `NODE_CHANGES` by itself.
     let needs_raise = required > version::NODE_CHANGES;
     if needs_raise {
@@ -79,6 +82,7 @@ pub(crate) async fn execute(
     if request.placement().auto_groups.is_some() {
         settings::describe_auto_groups(&*cluster.meta()?, &topology, &health, &mut response);
     }
+
     if !dry_run {
         if needs_raise {
             router.require_version(&cluster, required, call.timeout).await?;
@@ -89,6 +93,7 @@ pub(crate) async fn execute(
         CrashPoint::AdminOpAccepted.reached();
         response.plan.version = outcome.topology_version;
     }
+
     if matches!(request.placement().leader_zone, Some(Some(_))) {
         response.plan.handovers = move_leaders(&cluster, &topology, &health, dry_run).await;
     }
@@ -174,6 +179,7 @@ pub(super) fn simulate(
     let before = topology.clone();
     check_verdict(topology.apply(change), name)?;
     let future = policy::forecast(topology, health);
+
     let (node, state) = match *change {
         TopologyChange::Mark { node, state } => (node, state),
         TopologyChange::Shrink(node) => (node, State::Draining),
@@ -185,6 +191,7 @@ pub(super) fn simulate(
     if state == State::Active || before.state(node) >= Some(state) {
         return Ok(future);
     }
+
     let is_drained =
         before.state(node) == Some(State::Draining) && !policy::is_needed(&before, node);
     if state == State::Leaving && health.is_reachable(node) && !is_drained {
@@ -192,6 +199,7 @@ pub(super) fn simulate(
             "{name} is alive and not drained; run `rdbctl node drain {name}` first"
         )));
     }
+
     // Only a leader can replace a voter, and a group without a majority needs the missing voters'
     // data to elect one. A forming group is exempt: it has no data, and is replaced as a whole.
     let lost = before.groups.iter().find(|(_, group)| {
@@ -205,6 +213,7 @@ pub(super) fn simulate(
              for good, see `rdb recover --help`"
         )));
     }
+
     if policy::is_needed(&future, node) {
         return Err(RequestError::ChangeRefused(format!(
             "no node can take the place of {name}: the candidates are unreachable or out of \

@@ -97,8 +97,11 @@ impl Driver<'_> {
         let Some((leader, now)) = group.handle.committed_membership(cluster.me).await else {
             return Ok(Step::Idle);
         };
+
+        // The placement is read after the leadership, so that it is from this leader's term (M8).
         let topology = router.topology(cluster, INTERNAL_CALL).await?;
         let Some(placement) = topology.groups.get(&group.gid) else { return Ok(Step::Idle) };
+
         let members = now.nodes().map(|(id, _)| *id).collect();
         let up_to_date = transfer::up_to_date(
             group,
@@ -106,6 +109,7 @@ impl Driver<'_> {
             now.voter_ids().chain(placement.voters.clone()).collect(),
         )
         .await;
+
         match next(cluster.me, (now.get_joint_config(), &members), placement, &up_to_date) {
             Next::Append(voters, members, point) => {
                 let names: Vec<_> = voters.iter().map(|set| cluster.names(set)).collect();
@@ -113,6 +117,7 @@ impl Driver<'_> {
                 let nodes: BTreeMap<_, _> = members.iter().filter_map(record).collect();
                 let next = Membership::new(voters, nodes).expect("M5: the topology has all voters");
                 group.handle.append_membership(group.gid, leader, &now, next).await?;
+
                 let voters = names.join(" and ");
                 let members = cluster.names(&members);
                 tracing::info!(group = %group.gid, voters, members, "changed the membership");
@@ -125,6 +130,7 @@ impl Driver<'_> {
             }
             Next::Wait => Ok(Step::Idle),
             Next::Report => {
+                // Only a node that still leads may report the placement as settled (M8).
                 let confirmed = group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
                 let report =
                     TopologyChange::Settled { group: group.gid, version: placement.version };
@@ -149,12 +155,14 @@ pub(super) fn next(
     if !voting.contains(&leader) {
         return Next::TransferLeadership(&voting & up_to_date);
     }
+
     let all: BTreeSet<_> = placement.nodes(Phase::is_member).chain(voting.clone()).collect();
     if all != *members {
         let dropped = all.is_subset(members);
         let point = if dropped { CrashPoint::LearnerDropped } else { CrashPoint::LearnerAdded };
         return Next::Append(voters.to_vec(), all, point);
     }
+
     // A joint membership must end before the next one begins.
     let goal = match voters {
         [now] if now == wanted => return Next::Report,
@@ -164,6 +172,7 @@ pub(super) fn next(
     let candidates = &(goal & &voting) & up_to_date;
     let is_safe =
         majority::agrees(std::slice::from_ref(goal), |id| id == leader || up_to_date.contains(&id));
+
     match voters {
         _ if !goal.contains(&leader) && !candidates.is_empty() => {
             Next::TransferLeadership(candidates)

@@ -41,12 +41,14 @@ impl Health {
         let mut health = Self { bytes: bytes.collect(), ..Self::default() };
         let states = node.space.usage().states.into_iter();
         health.bytes.extend(states.map(|(gid, state)| (gid, state.used_bytes)));
+
         let own = node.space.metrics();
         health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, node.machine.clone());
         health.zones.insert(cluster.me, node.options.zone.clone());
         let is_fit = !node.avoids_leading() && !disks::with_margin(own).is_short();
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
+
         let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
         for (id, member) in topology.members() {
             let Some(peer) = view.peers.get(&id) else { continue };
@@ -64,6 +66,7 @@ impl Health {
                     .insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
                 continue;
             }
+
             let silence = peer.contact.silence(member.incarnation);
             health.away.extend((silence >= AWAY_AFTER).then_some(id));
             health.dead.extend(replace_after.is_some_and(|limit| silence >= limit).then_some(id));

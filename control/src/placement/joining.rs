@@ -48,6 +48,7 @@ async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), Req
         let topology = router.topology(cluster, INTERNAL_CALL).await?;
         let health = Health::observe(node, cluster, &topology);
         let reason = reason_to_wait(&topology, &health, cluster.me);
+
         // After the last copy, the planner gets one more interval for steps that were unforeseen.
         let stays_complete = std::mem::replace(&mut was_complete, reason.is_none());
         if let Some(reason) = reason {
@@ -63,6 +64,7 @@ async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), Req
         }
         sleep(POLL_INTERVAL).await;
     }
+
     // The first replicas may have fallen behind while the last ones were copied.
     let groups = cluster.view().open_groups();
     try_join_all(groups.iter().map(|group| group.catch_up(INTERNAL_CALL.timeout))).await?;
@@ -76,6 +78,7 @@ pub(super) fn reason_to_wait(topology: &Topology, health: &Health, node: NodeId)
     steps.retain(|step| step.node_id == node.0);
     let name = |id: &NodeId| topology.nodes.get(id).map(|record| &record.member.name);
     let is_old_id = |id: &NodeId| *id < node && name(id) == name(&node);
+
     let reasons = topology.groups.iter().filter_map(|(gid, placement)| {
         let is_planned =
             |action| steps.iter().any(|step| step.gid == gid.0 && step.action == action);
@@ -92,6 +95,7 @@ pub(super) fn reason_to_wait(topology: &Topology, health: &Health, node: NodeId)
         let obstacle = if health.serves(topology, *gid) { "" } else { " (which has no majority)" };
         Some(format!("{missing} group {gid}{obstacle}"))
     });
+
     let reasons: Vec<_> = reasons.collect();
     (!reasons.is_empty()).then(|| format!("waiting for {}", reasons.join(", ")))
 }

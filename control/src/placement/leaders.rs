@@ -73,6 +73,7 @@ pub(super) fn spread(
             (layout.colocated(*id, leaders.values().copied()), Reverse(own))
         })
     };
+
     for (&gid, leader) in now.range(GroupId(1)..) {
         if !in_zone(leader)
             && let Some(successor) = successor_in_zone(gid, &leaders)
@@ -80,16 +81,19 @@ pub(super) fn spread(
             leaders.insert(gid, successor);
         }
     }
+
     while let Some(chain) =
         shortest_useful_chain(&single_transfers(topology, health, &layout, &leaders))
     {
         leaders.extend(chain.transfers);
     }
+
     if meta_leader.is_some_and(|leader| !in_zone(&leader))
         && let Some(successor) = successor_in_zone(GroupId::META, &leaders)
     {
         leaders.insert(GroupId::META, successor);
     }
+
     leaders.retain(|gid, leader| now.get(gid) != Some(leader));
     leaders
 }
@@ -123,6 +127,7 @@ fn single_transfers(
             (id, (Machine { first_node, leads }, own))
         })
         .collect();
+
     let mut best = BTreeMap::new();
     for (gid, placement) in topology.data_groups() {
         let Some(leader) = leaders.get(&gid) else { continue };
@@ -137,6 +142,7 @@ fn single_transfers(
             }
         }
     }
+
     let chain =
         |((from, to), (_, gid, Reverse(voter)))| Chain { from, to, transfers: vec![(gid, voter)] };
     best.into_iter().map(chain).collect()
@@ -154,6 +160,7 @@ fn shortest_useful_chain(singles: &[Chain]) -> Option<Chain> {
         if chains.iter().any(|chain| difference(chain) > 1) {
             return chains.into_iter().min_by_key(|chain| Reverse(difference(chain)));
         }
+
         let longer = chains.iter().flat_map(|chain| {
             singles.iter().filter(|next| next.from == chain.to).map(|next| Chain {
                 from: chain.from,
@@ -226,6 +233,7 @@ impl Balancer {
     ) -> BTreeMap<GroupId, NodeId> {
         let fit = health.fit_to_lead.iter().map(|id| (*id, health.processes.get(id).copied()));
         self.fit_since = fit.map(|key| (key, *self.fit_since.get(&key).unwrap_or(&now))).collect();
+
         if spread(topology, &health, leaders).is_empty() {
             self.unbalanced_since = None;
             return BTreeMap::new();
@@ -233,12 +241,14 @@ impl Balancer {
         if now - *self.unbalanced_since.get_or_insert(now) < BALANCE_AFTER {
             return BTreeMap::new();
         }
+
         let layout = Layout::new(topology, &health);
         for (&(id, _), &since) in &self.fit_since {
             if layout.site(id).in_leader_zone && now - since < FIT_FOR {
                 health.fit_to_lead.remove(&id);
             }
         }
+
         let changes = spread(topology, &health, leaders);
         if !changes.is_empty() {
             self.unbalanced_since = None;

@@ -37,6 +37,7 @@ pub(crate) fn build(node: &Node, cluster: &Cluster) -> Overview {
         future,
         health,
     };
+
     let removed = topology.nodes.iter().filter(|(_, node)| node.state == State::Removed);
     let removed = removed
         .map(|(id, record)| cluster::Removed { name: record.member.name.clone(), node_id: id.0 });
@@ -51,6 +52,7 @@ pub(crate) fn build(node: &Node, cluster: &Cluster) -> Overview {
             GroupState::Closing => cluster::GroupState::Closing,
         },
     });
+
     Overview {
         version: topology.version,
         level: topology.cluster_version,
@@ -74,6 +76,7 @@ pub(crate) fn placement(cluster: &Cluster) -> PlacementStatus {
     status.settings.leader_zone = topology.leader_zone.as_ref().map(ToString::to_string);
     status.settings.auto_groups = topology.auto_groups;
     status.missing_groups = growth::missing(&topology);
+
     // A wiped node has two ids for a while, and the later one counts.
     for (id, member) in topology.members() {
         match topology.zone(id) {
@@ -81,6 +84,7 @@ pub(crate) fn placement(cluster: &Cluster) -> PlacementStatus {
             None => status.node_zones.remove(&member.name),
         };
     }
+
     for (gid, _) in topology.data_groups().filter(|(_, group)| group.dedicated) {
         status.dedicated_groups.insert(gid.0);
         // The pins may be older than `topology`, so the group's state must come from `meta` too.
@@ -114,6 +118,7 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
             // node can take them.
             let is_stuck = now.state(id) != Some(State::Active) && is_ready;
             let is_meta = *gid == GroupId::META;
+
             let actions = [
                 (Action::Copy, before != after && is_ready),
                 (Action::Promote, !voted && votes),
@@ -173,6 +178,7 @@ impl Inputs<'_> {
         let has_lost =
             self.topology.replicas_of(id).any(|(_, replica)| replica.phase == Phase::Left);
         let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.is_reachable(id);
+
         match self.topology.state(id) {
             Some(State::Active) if is_dead => NodeState::Dead,
             Some(State::Active) if takes || will(Action::Copy) || will(Action::Promote) => {

@@ -23,6 +23,7 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
     if !leads || cluster.meta()?.cluster().is_none() {
         return Ok(Step::Idle);
     }
+
     let topology = cluster.topology();
     let mut higher = (topology.cluster_version + 1..=version::LATEST).rev();
     if let Some(version) = higher.find(|version| cluster.outdated(*version).is_empty()) {
@@ -31,6 +32,7 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
     if topology.cluster_version < version::NODE_CHANGES {
         return Ok(Step::Idle);
     }
+
     let health = Health::observe(&router.node, cluster, &topology);
     // Zones come first, so that no replica is placed by a zone that is known to be outdated.
     if let Some(change) = health.zone_changes(&topology).pop() {
@@ -41,6 +43,7 @@ async fn step(router: &Router, cluster: &Cluster) -> StepResult {
         }
         return Ok(Step::after(recorded));
     }
+
     let Some(step) = policy::next(&topology, &health) else { return Ok(Step::Idle) };
     let [voters, add, drop] = [&step.voters, &step.add, &step.drop].map(|ids| cluster.names(ids));
     let group = step.group;

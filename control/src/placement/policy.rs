@@ -118,9 +118,11 @@ fn spread<'a>(choices: &'a [Choice<'a>], swaps: &mut Swaps) -> Option<(&'a Choic
     if choices.iter().any(Choice::is_changing) || topology.has_partial_zones() {
         return None;
     }
+
     let hosts: Vec<_> = topology.hosts(DATA).filter(|id| health.is_reachable(*id)).collect();
     let load = |id: &NodeId| loads.get(id).map_or(0, |load| load.cast_signed());
     let loads: Vec<_> = hosts.iter().map(load).collect();
+
     let mut most = Gain::default();
     let mut best = None;
     for choice in choices {
@@ -174,6 +176,7 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
     let mut future = with_reported_zones(topology, health);
     let layout = Layout::new(&future, health);
     future.groups.values_mut().for_each(|group| group.state = group.state.max(GroupState::Active));
+
     for _ in 0..ROUNDS_MAX {
         let version = future.version;
         let mut loaded = loads(&future);
@@ -184,9 +187,11 @@ pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
                 loaded = loads(&future);
             }
         }
+
         for report in reports(&future, health) {
             future.apply(&report);
         }
+
         if future.version == version {
             let mut swaps = Swaps::new();
             while spread_at_once(&mut future, health, &layout, &mut swaps).is_some() {}
@@ -211,6 +216,7 @@ fn spread_at_once(
     future.version += 1;
     let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
     future.groups.get_mut(&group)?.replicas.insert(to, replica);
+
     let loads = loads(future);
     let choice = Choice::new(future, health, layout, &loads, group)?;
     let chosen = choice.chosen();
@@ -298,10 +304,12 @@ impl<'a> Choice<'a> {
         if self.is_complete() {
             return None;
         }
+
         let Self { topology, group, placement, .. } = *self;
         let chosen = self.chosen();
         let voters = self.voters(&chosen);
         let add: BTreeSet<_> = chosen.iter().copied().filter(|id| !self.holds(*id)).collect();
+
         let is_surplus = |id: &NodeId| match group {
             // The meta replica goes last, because until then the node may have to lead a group.
             GroupId::META => {
@@ -311,6 +319,7 @@ impl<'a> Choice<'a> {
         };
         let holders = self.holders().filter(|id| placement.settled && !voters.contains(id));
         let drop: BTreeSet<_> = holders.filter(is_surplus).collect();
+
         let has_changed = voters != placement.voters || !add.is_empty() || !drop.is_empty();
         has_changed.then_some(Move { group, version: placement.version, voters, add, drop })
     }
@@ -337,12 +346,14 @@ impl<'a> Choice<'a> {
         if self.placement.state != GroupState::Active || !self.is_complete() {
             return Vec::new();
         }
+
         let (holders, others): (Vec<_>, Vec<_>) =
             hosts.iter().copied().enumerate().partition(|(_, id)| self.holds(*id));
         let cap = self.zone_cap();
         let sites: Vec<_> = holders.iter().map(|(_, id)| self.layout.site(*id)).collect();
         let own_cost = |site: &Site| site.cost_instead_of(*site, site.neighbours(&sites), cap);
         let costs: Vec<_> = sites.iter().map(own_cost).collect();
+
         let mut swaps = Vec::new();
         for (to, id) in others {
             let target = self.layout.site(id);

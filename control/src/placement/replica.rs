@@ -55,6 +55,7 @@ impl ReplicaReconciler<'_> {
             () = ended.notified() => {}
             () = ControlLoop::on_view(self.cluster).run(step) => {}
         }
+
         let node = &self.router.node;
         node.close_group(self.gid).await;
         let _reported = node.delete_ended(self.gid).await.map_err(|error| self.fatal(error));
@@ -77,6 +78,7 @@ impl ReplicaReconciler<'_> {
         } else if self.gid != GroupId::META {
             node.close_group(self.gid).await;
         }
+
         let Some(replica) = replica else { return Ok(Step::Parked) };
         let to = match replica.phase {
             Phase::Copying => Some(self.copy(&*self.cluster.group(self.gid)?, replica).await),
@@ -85,6 +87,7 @@ impl ReplicaReconciler<'_> {
                 return Ok(Step::Parked);
             }
             Phase::Left => {
+                // This node's view may be stale, so it asks the meta group before it deletes (M9).
                 self.router.topology(self.cluster, INTERNAL_CALL).await?;
                 if self.replica() != Some(replica) {
                     return Ok(Step::Again);
@@ -94,6 +97,7 @@ impl ReplicaReconciler<'_> {
             }
             Phase::Waiting | Phase::Leaving => return Ok(Step::Idle),
         };
+
         if self.replica() != Some(replica) {
             return Ok(Step::Again);
         }
@@ -123,6 +127,7 @@ impl ReplicaReconciler<'_> {
             } else if group.arrival.available_permits() == 0 {
                 progress_at = Instant::now();
             }
+
             tokio::select! {
                 biased;
                 Ok(()) = leadership.changed() => {}

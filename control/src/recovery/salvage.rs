@@ -65,6 +65,7 @@ impl Salvage {
         if meta.topology.restoring.is_some() {
             return Err(RecoveryError::UnfinishedRestore);
         }
+
         let mut manifest = meta.manifest(id, 0);
         let mut dropped: BTreeSet<_> = meta.drops.keys().copied().collect();
         let mut newest = BTreeMap::new();
@@ -79,6 +80,7 @@ impl Salvage {
                 }
             }
         }
+
         manifest.collections.retain(|collection| !dropped.contains(&CollectionId(collection.id)));
         let mut extension = meta.backup_extension();
         let is_dropped = |name: &str| {
@@ -86,11 +88,13 @@ impl Salvage {
         };
         extension.settings.retain(|name, _| !is_dropped(name));
         extension.quotas.retain(|name, _| !is_dropped(name));
+
         // A lost shard's versions are unknown. The highest surviving version is the best estimate.
         let lost = ShardSet::ALL - newest.keys().copied().collect();
         let highest =
             newest.values().map(|(sequence, _)| *sequence).max().filter(|_| !lost.is_empty());
         manifest.watermark.sequence = manifest.watermark.sequence.max(highest.unwrap_or(0));
+
         let mut groups = Vec::new();
         let mut nameless_rows = 0;
         for (&group, replica) in &remains.groups {
@@ -101,6 +105,7 @@ impl Salvage {
             let is_nameless = |id| id >= meta.next_collection && !dropped.contains(&id);
             let sizes = view.sizes(shards)?.into_iter().filter(|(id, _)| is_nameless(*id));
             nameless_rows += sizes.map(|(_, size)| size.rows).sum::<u64>();
+
             let (term, index) = last.map_or((0, 0), |last| (last.leader_id.term, last.index));
             let node = replica.node.clone();
             let time = time_text(view.group_time_ms()?);
@@ -132,6 +137,7 @@ impl Salvage {
             progress(file.rows());
             Ok(())
         };
+
         for (found, replica) in self.groups.iter().zip(self.remains.groups.values()) {
             let selection = Selection {
                 shards: found.shards,
@@ -140,6 +146,7 @@ impl Salvage {
             };
             replica.store.view()?.back_up(&selection, &mut add)?;
         }
+
         for shard in self.lost.iter() {
             let end = Some(End { sequences: vec![(shard, 0)], ..End::default() });
             add(&Part { end, ..Part::default() })?;

@@ -146,11 +146,13 @@ impl<'a> Survivor<'a> {
         let mut options =
             OpenOptions::new(self.cluster, gid, self.incarnation, boot_id, Arc::new(AlwaysFlushed));
         options.on_fault = Arc::new(|_| {});
+
         let stored = fs::read_dir(folder)?.flatten().filter_map(|entry| entry.metadata().ok());
         let stored = usize::try_from(stored.map(|metadata| metadata.len()).sum::<u64>())?;
         // A snapshot may unpack to many times its size.
         options.map_bytes = options.map_bytes.max(stored.next_power_of_two().saturating_mul(8));
         let replica = Replica { node: self.name.clone(), store: Store::open(folder, options)? };
+
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         while let Some(log) = log {
             let (entries, is_last) = entries(log, gid, replica.last(), output);
@@ -191,11 +193,13 @@ fn entries(
             output.warning(format_args!("group {gid}: entry {index} is missing or damaged"));
             return ControlFlow::Break(());
         };
+
         last = Some(entry.log_id);
         bytes += record.bytes;
         entries.push(entry);
         if bytes < REPLAY_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
+
     let read = read.inspect_err(|fault| output.warning(format_args!("{fault}")));
     (entries, read.is_err() || bytes < REPLAY_BYTES)
 }

@@ -49,6 +49,8 @@ pub(crate) async fn execute(
     cluster.check_supported(required)?;
     let begun = Instant::now();
     let left = || call.timeout.saturating_sub(begun.elapsed());
+
+    // The change runs on a copy of the state first, for the checks and for a dry run.
     let mut meta = MetaState::clone(&*cluster.meta()?);
     let health = Health::observe(&router.node, cluster, &meta.topology);
     let (change, named) = change_of(router, cluster, &meta.topology, &health, request)?;
@@ -62,6 +64,7 @@ pub(crate) async fn execute(
         can_close(&meta.topology, &health)?;
     }
     check_dedication(&meta.topology, request, &outcome)?;
+
     // A pin to an unknown group fails here, without a log entry.
     let is_unknown_group =
         matches!(op, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
@@ -74,12 +77,14 @@ pub(crate) async fn execute(
         }
         let call = Call { timeout: left(), ..call };
         (outcome, _) = router.meta_write(cluster, call, change).await?;
+
         // If this node lags, the local copy is a good estimate of the remaining work.
         let applied = cluster.meta_from(outcome.config.0, left() / 2).await;
         meta = applied.map_or(meta, Arc::unwrap_or_clone);
         // The collection may have been dropped since the first check.
         check_dedication(&meta.topology, request, &outcome)?;
     }
+
     if named.is_none() && outcome.verdict == Verdict::Mismatch && !can_map(router, &meta.topology) {
         return Err(RequestError::ChangeRefused(NO_ADDRESS_SPACE.to_owned()));
     }
@@ -88,6 +93,7 @@ pub(crate) async fn execute(
         tracing::info!(?op, collection, group, "accepted an admin operation");
         CrashPoint::AdminOpAccepted.reached();
     }
+
     let mut response = AdminResponse::from(Plan {
         version: cluster.topology().version,
         dry_run,
@@ -208,6 +214,7 @@ fn check_outcome(
     if let Some(added) = outcome.added {
         return Ok(Some(added.0));
     }
+
     let gid = named.unwrap_or_default();
     Err(RequestError::ChangeRefused(match (outcome.verdict, op) {
         (Verdict::Done | Verdict::Already, _) => return Ok(named),

@@ -49,6 +49,7 @@ impl Mover<'_> {
         if !meta.groups.contains(&group.gid) {
             return Ok(Step::Idle);
         }
+
         for (&id, transfer) in
             meta.sharding.moves.iter().filter(|(_, transfer)| transfer.occupies(group.gid))
         {
@@ -59,6 +60,7 @@ impl Mover<'_> {
             if transfer.from == group.gid {
                 return self.take(id, MoveStep::Release(epoch), CrashPoint::MoveReleased).await;
             }
+
             let step = self.take(id, MoveStep::Activate(epoch), CrashPoint::MoveActivated).await?;
             let frozen = pause.lock().filter(|(frozen, _)| *frozen == id);
             let paused_ms = frozen.and_then(|(_, at)| u64::try_from(at.elapsed().as_millis()).ok());
@@ -66,6 +68,8 @@ impl Mover<'_> {
             tracing::info!(%id, %from, %to, %shards, paused_ms, "shards moved");
             return Ok(step);
         }
+
+        // A new leader must apply its predecessors' entries before it acts on the group's sides.
         let term = group.leadership.borrow().term;
         if caught_up.load(Ordering::Relaxed) != term {
             group.catch_up(INTERNAL_CALL.timeout).await?;
@@ -77,6 +81,7 @@ impl Mover<'_> {
                 return self.take(id, MoveStep::Cancel, CrashPoint::MoveCancelled).await;
             }
         }
+
         self.watch_target(&meta).await
     }
 
@@ -88,6 +93,7 @@ impl Mover<'_> {
         else {
             return Ok(Step::Idle);
         };
+
         let mut limit = SENDING_TIMEOUT;
         if group.read(|state| state.side(id))?.is_some_and(|side| side.stage == Stage::Frozen) {
             group.outbound.set_frozen(transfer.shards);
@@ -96,6 +102,7 @@ impl Mover<'_> {
         if group.outbound.progress(id, 0) < limit + COMMIT_TRIPS * self.cluster.round_trip() {
             return Ok(Step::Idle);
         }
+
         // The meta group may have no majority, so return in time to renew `set_frozen` before it
         // expires.
         let abort = self.abort(id, format!("group {} made no progress", transfer.to));
@@ -110,6 +117,7 @@ impl Mover<'_> {
         let mut applied = group.applied.clone();
         applied.mark_unchanged();
         let sides = group.read(state::View::sides)?;
+
         for (&id, transfer) in
             meta.sharding.moves.iter().filter(|(_, transfer)| transfer.occupies(group.gid))
         {
@@ -118,10 +126,12 @@ impl Mover<'_> {
                 return self.propose_meta(finish, CrashPoint::MoveFinished).await;
             }
         }
+
         if let Some(&(id, _)) = sides.iter().find(|(_, side)| side.stage == Stage::Clearing) {
             let results = group.take_step(Content::Move(id, MoveStep::Clear(CLEARED_ROWS))).await?;
             return Ok(Step::after(is_taken(&results, CrashPoint::MoveCleared)));
         }
+
         // A decided move is about to be concluded and will need clearing, so wait for that entry.
         let is_decided = |(id, _): &(MoveId, Side)| {
             id.0 <= meta.config.0 && meta.sharding.undecided().all(|(other, _)| other != *id)

@@ -65,6 +65,7 @@ impl Mover<'_> {
             let state = planner::PlannerState::default();
             return on_leader().run(|| self.plan(&state)).await;
         }
+
         let term = AtomicU64::new(0);
         let pause = Pause::default();
         let decide =

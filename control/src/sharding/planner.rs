@@ -60,6 +60,7 @@ impl Mover<'_> {
         if topology.cluster_version < version::RESHARDING {
             return Ok(Step::Idle);
         }
+
         let has_stable_nodes = state.growth.observe(topology, Instant::now());
         let health = Health::observe(&self.router.node, self.cluster, topology);
         for (group, placement) in topology.data_groups() {
@@ -84,9 +85,11 @@ impl Mover<'_> {
             tracing::info!(%group, state = ?placement.state, "ending a group");
             return self.propose_meta(change, CrashPoint::GroupEnded).await;
         }
+
         if has_stable_nodes && growth::is_due(&meta) {
             return self.grow(state, topology, &health).await;
         }
+
         let paused = state.backoff.paused(&meta.sharding);
         let can = |from, to| {
             !paused.contains(&(from, to))
@@ -102,6 +105,7 @@ impl Mover<'_> {
         if !all_reachable || placement::next(topology, health).is_some() {
             return Ok(Step::Idle);
         }
+
         let voters = if admin::can_map(self.router, topology) {
             placement::initial_voters(topology, health, None).ok_or(admin::NO_VOTERS)
         } else {
@@ -112,6 +116,7 @@ impl Mover<'_> {
             tracing::warn!(why, "auto_groups cannot add a group");
         }
         let Ok(voters) = voters else { return Ok(Step::Idle) };
+
         let last = topology.last_group();
         let group = NewGroup { voters, after: Some(last), ..NewGroup::default() };
         let step = self.propose_meta(Reshard::AddGroup(group), None).await?;

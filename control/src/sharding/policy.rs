@@ -52,6 +52,7 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
         let shards = held.entry(transfer.to).or_default();
         *shards = *shards | transfer.shards;
     }
+
     let mut wanted = Wanted::new();
     for (&from, shards) in &mut held {
         for (&to, &pinned) in &meta.sharding.pins {
@@ -61,6 +62,7 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
             *shards = *shards - pinned;
         }
     }
+
     let receivers = receivers(&meta.topology);
     let ordered = ordered_shards(meta);
     let spread = if meta.topology.auto_groups { ordered } else { ShardSet::default() };
@@ -70,6 +72,7 @@ pub(super) fn wanted(meta: &MetaState) -> Wanted {
         held.entry(from).and_modify(|shards| *shards = *shards - moved);
         held.entry(to).or_default().insert(shard);
     }
+
     // The groups with the most shards keep the remainder of the division. Before them come those
     // that would otherwise lose an ordered shard, which the step above would move back forever.
     let claim = |shards: ShardSet, share| ((shards & spread).len() > share, shards.len());
@@ -99,11 +102,13 @@ fn even_out_ordered(
     if ordered.is_empty() {
         return Vec::new();
     }
+
     let mut oldest = BTreeMap::new();
     for (shard, id) in ordered_collections(meta) {
         let known = oldest.entry(shard).or_insert(id);
         *known = id.min(*known);
     }
+
     let held: Held = held.iter().map(|(gid, shards)| (*gid, *shards & ordered)).collect();
     // This claim does not change the ranking as shards move, so neither does the rest of the plan.
     let claim = |shards: ShardSet, share| shards.len() > share;
@@ -124,11 +129,13 @@ fn even_out<C: Ord, K: Ord>(
     let Some(share) = total.checked_div(receivers.len()) else { return Vec::new() };
     let remainder = total % receivers.len();
     let shards_of = |gid: &GroupId| held.get(gid).copied().unwrap_or_default();
+
     let mut ranked = receivers.to_vec();
     ranked.sort_by_cached_key(|gid| Reverse(claim(shards_of(gid), share)));
     let ranked = ranked.into_iter().enumerate();
     let shares: BTreeMap<_, _> =
         ranked.map(|(rank, gid)| (gid, share + usize::from(rank < remainder))).collect();
+
     let surplus = held.iter().flat_map(|(&from, shards)| {
         let mut shards: Vec<_> = shards.iter().collect();
         shards.sort_by_key(|shard| keep_order(*shard));
@@ -152,15 +159,18 @@ pub(super) fn next(
     {
         return None;
     }
+
     let sends = |gid| {
         sharding.moves.values().any(|transfer| transfer.from == gid && transfer.occupies(gid))
     };
     let receives =
         |gid| sharding.moves.values().any(|transfer| transfer.to == gid && transfer.occupies(gid));
+
     let mut wanted: Vec<_> = wanted(meta).into_iter().collect();
     let pinned = sharding.pinned();
     // Pinned shards go first. After them the largest backlog goes, so that sources take turns.
     wanted.sort_by_key(|(_, shards)| (!shards.overlaps(pinned), Reverse(shards.len())));
+
     // If a leaving group's target is unavailable, its unpinned shards go to another group.
     let is = |gid, state| meta.topology.group_state(gid) == Some(state);
     let held_up =
@@ -173,10 +183,12 @@ pub(super) fn next(
             Some(((from, *others.min_by_key(|to| meta.owned_by(**to).len())?), shards - pinned))
         })
         .collect();
+
     let ordered = ordered_shards(meta);
     wanted.into_iter().chain(detours).find_map(|((from, to), shards)| {
         let is_free = !sends(from) && !receives(to) && meta.groups.contains(&to) && can(from, to);
         let owned = is_free.then(|| meta.owned_by(from))?;
+
         // Shards that are still being activated in the source, or deleted in the target, wait.
         let busy = sharding
             .moves
@@ -188,6 +200,7 @@ pub(super) fn next(
             small if small.is_empty() => (shards, 1),
             small => (small, SHARDS_MAX),
         };
+
         let each = bytes.get(&from).copied().unwrap_or(0) / owned.len().max(1) as u64;
         let fit = usize::try_from(MOVE_BYTES / each.max(1)).unwrap_or(usize::MAX).min(shards_max);
         // Halve the move after each abort. A smaller one may fit the target, or catch up with the

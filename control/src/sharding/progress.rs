@@ -36,6 +36,7 @@ pub(crate) fn transfers(meta: &MetaState, health: &Health) -> Vec<Transfer> {
     });
     let waiting = policy::wanted(meta).into_iter();
     let all = begun.chain(waiting.map(|((from, to), shards)| (from, to, shards, Stage::Waiting)));
+
     let is_down =
         |gid: &GroupId| !meta.topology.has_ended(*gid) && !health.serves(&meta.topology, *gid);
     let transfer = |(from, to, shards, stage): (GroupId, GroupId, _, _)| {
@@ -78,6 +79,7 @@ pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, Req
     if transfers.is_empty() {
         return Ok(Moves::default());
     }
+
     let permit = router.node.admin_scans.try_acquire();
     let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
     let sizes_timeout = (SIZES_TIMEOUT + 3 * cluster.round_trip()).min(call.timeout / 2);
@@ -87,6 +89,7 @@ pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, Req
     let groups: BTreeSet<_> =
         transfers.iter().flat_map(|transfer| [transfer.from, transfer.to]).collect();
     let sizes = join_all(groups.into_iter().map(fetch)).await.into_iter().flatten().collect();
+
     let moves =
         transfers.into_iter().map(|transfer| progress(cluster, &meta, &sizes, transfer)).collect();
     Ok(totals(moves, &meta, router.node.wall_ms()))
@@ -106,6 +109,7 @@ fn progress(
         Stage::Clearing => (at(to), at(to), format!("group {from} to delete its rows")),
         Stage::Waiting | Stage::Unknown => (at(from), Some(Size::default()), "its turn".to_owned()),
     };
+
     let leaderless = [0, from, to].into_iter().map(GroupId).find(|gid| {
         meta.topology.group_state(*gid) == Some(GroupState::Forming)
             || cluster.access(*gid).is_ok_and(|access| access.leader().is_none())
@@ -127,6 +131,7 @@ fn totals(moves: Vec<Progress>, meta: &MetaState, now_ms: u64) -> Moves {
         rows: all.rows.saturating_sub(copied.rows),
         bytes: all.bytes.saturating_sub(copied.bytes),
     });
+
     let moved: Size = [tally.size, copied].into_iter().sum();
     let passed_ms = now_ms.saturating_sub(tally.since_ms);
     let rate = |count: u64| count.saturating_mul(1000).checked_div(passed_ms).unwrap_or(0);

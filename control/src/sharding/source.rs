@@ -86,11 +86,13 @@ impl Pull {
             .find(|(other, transfer)| *other == id && transfer.from == group.gid);
         let Some(shards) = found.map(|(_, transfer)| transfer.shards) else { return Ok(None) };
         group.outbound.progress(id, self.cursor.parts);
+
         let stage = group.read(|state| state.side(id))?.map(|side| side.stage);
         if stage.is_none() {
             let results = group.take_step(Content::Move(id, MoveOp::Send(shards))).await?;
             is_taken(&results, CrashPoint::MoveSending);
         }
+
         match self.mode {
             Mode::Freeze if stage != Some(Stage::Frozen) => {
                 let results = group.take_step(Content::Move(id, MoveOp::Freeze)).await?;
@@ -101,6 +103,7 @@ impl Pull {
             Mode::Throttle => group.outbound.throttle(shards, cluster.round_trip()),
             Mode::Freeze | Mode::Serve => {}
         }
+
         // Make applied writes visible first. Otherwise they would have to be copied later, while
         // the shards are frozen.
         if self.mode != Mode::Freeze {

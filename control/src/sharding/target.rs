@@ -66,6 +66,8 @@ impl Mover<'_> {
         else {
             return Ok(Step::Idle);
         };
+
+        // The copy resumes at the cursor in the state, so earlier imports must be applied first.
         group.catch_up(INTERNAL_CALL.timeout).await?;
         let Some(Side { stage, shards, cursor }) = group.read(|state| state.side(id))? else {
             lifecycle::prepare(group, &meta).await?;
@@ -74,6 +76,7 @@ impl Mover<'_> {
                 group.take_step(Content::Move(id, MoveStep::Receive(transfer.shards))).await?;
             return Ok(Step::after(is_taken(&results, CrashPoint::MoveReceiving)));
         };
+
         let mut views = self.cluster.watch_meta()?;
         let is_decided = |meta: &MetaState| meta.sharding.undecided().all(|(other, _)| other != id);
         let pull = Pull { id, cursor, mode: Mode::Serve };
@@ -87,6 +90,7 @@ impl Mover<'_> {
             Stage::Failed => Copied::Failed("the copy differs from its source".to_owned()),
             Stage::Sending | Stage::Frozen | Stage::Clearing => return Ok(Step::Idle),
         };
+
         match copied {
             Copied::Complete(size) => {
                 self.propose_meta(Reshard::Commit { id, size }, CrashPoint::MoveCommitted).await
@@ -118,6 +122,7 @@ impl Mover<'_> {
             else {
                 return Ok(Copied::Failed(format!("group {source} did not respond")));
             };
+
             let began_ms = *first_part_ms.get_or_insert(part.time_ms);
             let has_advanced = part.next.has_advanced(&pull.cursor, began_ms);
             pull.cursor = part.next.clone();
@@ -125,6 +130,7 @@ impl Mover<'_> {
             if let Some(end) = self.import(pull.id, part).await? {
                 return Ok(end);
             }
+
             if has_advanced || behind.is_some_and(|behind| behind < closest) {
                 closest = behind.unwrap_or(closest);
                 closest_at = Instant::now();
@@ -198,6 +204,7 @@ impl Mover<'_> {
         if let Err(why) = group.admit_background(bytes) {
             return Ok(Some(Copied::Failed(format!("group {} is out of space: {why}", group.gid))));
         }
+
         let size = part.end.as_ref().map(|end| end.counts.iter().map(|(_, size, _)| *size).sum());
         let point =
             if size.is_some() { CrashPoint::MoveComplete } else { CrashPoint::MoveImported };

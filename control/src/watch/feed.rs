@@ -103,6 +103,7 @@ pub(super) fn subscribe(
         subject.node.spawn(run(node, feeds, key, Arc::clone(&feed)));
         feed
     }));
+
     let mut state = feed.lock();
     if state.positions.of(shards).highest() > Some(position) {
         return None;
@@ -154,6 +155,7 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
             }
             (feed.positions.clone(), feed.confirmed_at)
         };
+
         let started = Instant::now();
         let shards = after.shards();
         let freshness = match applied.take().filter(|_| started < confirmed_at + CONFIRM_INTERVAL) {
@@ -165,6 +167,7 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
             feed.lock().release(ShardSet::ALL);
             continue;
         };
+
         let pause = match page.result {
             Ok(Ok(Reply {
                 served,
@@ -177,6 +180,8 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
                     feed.confirmed_at = Instant::now();
                 }
                 feed.release(shards - served);
+
+                // The positions advance last, because a detached subscriber resumes from them.
                 let count = events.len();
                 let work = if fits {
                     feed.publish(events, page.reservation, served)
@@ -199,6 +204,7 @@ async fn run(node: Arc<Node>, feeds: Arc<Feeds>, key: FeedKey, feed: Arc<Mutex<F
             }
             Err(_) => Some(RETRY_PAUSE),
         };
+
         if let Some(pause) = pause {
             sleep(pause).await;
         }
@@ -222,6 +228,7 @@ async fn read_page(
             Query { collection, shards: after.shards(), read: across_compactions(node, read) };
         lookup::send(node, gid, query, freshness, read_deadline(node), Tenant::Feed)
     };
+
     if let Some(page) = page::read(budget, Duration::ZERO, || attempt(true)).await {
         return Some(FeedPage { page, fits: true });
     }
@@ -246,6 +253,7 @@ impl Feed {
             if !self.budget.grow(&mut reservation, missing) {
                 return self.skip(&events);
             }
+
             for event in page::share(events, reservation) {
                 work += self.subscribers.deliver(&event, &self.positions, served);
             }

@@ -123,10 +123,12 @@ impl Lane {
         let budget = subject.budget.clone();
         let freshness =
             if self.stale_reads > 0 { Freshness::Stale } else { Freshness::Linearizable };
+
         let task = tokio::spawn(async move {
             if !pause.is_zero() {
                 sleep(pause).await;
             }
+
             let mut extra = Duration::ZERO;
             loop {
                 let mut started = Instant::now();
@@ -139,6 +141,7 @@ impl Lane {
                 if let Some(page) = page::read(&budget, MEMORY_TIMEOUT, attempt).await {
                     return DirectRead { page, started };
                 }
+
                 // A revision is never split, so a large one could time out again and again.
                 extra = REQUEST_TIMEOUT_MAX;
                 sleep(RETRY_PAUSE).await;

@@ -70,6 +70,7 @@ impl Watch for Control {
         let steps = Steps::new(call);
         request.cursor.as_deref().map_or(Ok(()), cursor::check_syntax)?;
         let target = self.watchable(&steps, &request).await?;
+
         let key = request.range.as_key();
         let shards = key.map_or(target.shards(), |key| [target.shard(key)].into_iter().collect());
         let format = CursorFormat::new(cluster.id, target);
@@ -80,6 +81,7 @@ impl Watch for Control {
             Some(cursor) => format.parse(cursor, shards)?,
             None => self.current_positions(&steps, target, shards).await?,
         };
+
         let node = Arc::clone(&self.node);
         let collection = target.id;
         let WatchRequest { range, previous, progress, progress_interval, .. } = request;
@@ -113,6 +115,7 @@ impl Control {
             None if request.cursor.is_some() => return Err(RequestError::Dropped),
             None => return Err(RequestError::NoSuchCollection { name: name() }),
         };
+
         match (target.settings.retention(), target.settings.history) {
             (Some(_), _) => Ok(target),
             (None, _) if request.cursor.is_some() => Err(RequestError::Compacted { oldest: None }),
@@ -156,6 +159,7 @@ impl Control {
                 Err(error) => return Err(error.into()),
             }
         };
+
         let mut positions = Positions::default();
         for reply in replies {
             if let ReadOutput::Changes { position, .. } = reply.found {
@@ -177,6 +181,7 @@ impl Control {
             steps.read().timeout.min(if is_hashed { CHECK_TIMEOUT } else { Duration::MAX });
         let call = steps.read().read_within(timeout);
         let read = probe(Some(positions.clone()));
+
         match self
             .router
             .query(call, target, positions.shards(), read, Consistency::Linearizable)

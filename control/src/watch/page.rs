@@ -30,6 +30,7 @@ pub(super) async fn read<F: Future<Output = Result<QueryResult, Unavailable>>>(
         attempt()
     };
     let result = account.read(timeout, counted, lookup::memory_bytes).await.ok()?;
+
     let has_found_events = attempts > 1 || account.prepaid_bytes() > 0;
     match result {
         Err(Unavailable::Busy { .. }) => None,

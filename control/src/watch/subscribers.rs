@@ -106,12 +106,15 @@ impl Subscribers {
             if subscriber.joined.get(event.shard).is_none_or(|joined| version <= joined) {
                 continue;
             }
+
+            // A position cannot lie inside a version, so a full queue still takes the rest of one.
             let is_new_version =
                 subscriber.events.last().is_some_and(|last| last.row.version != version);
             if is_new_version && subscriber.bytes >= or_tiny(QUEUE_BYTES_MAX, 1) {
                 slow.push(id);
                 continue;
             }
+
             if subscriber.events.is_empty() {
                 subscriber.waker.wake_by_ref();
             }
@@ -119,6 +122,7 @@ impl Subscribers {
             subscriber.events.push(Arc::clone(event));
             queued += 1;
         }
+
         for id in slow {
             let mut positions = feed.clone();
             positions.advance(served, version - 1);

@@ -85,6 +85,7 @@ pub(super) fn messages(
         progress_due: Instant::now(),
         report_due: Box::pin(sleep(REPORT_INTERVAL.min(progress_interval))),
     });
+
     let messages = stream::poll_fn(move |cx| {
         let Some(watcher) = &mut open else { return Poll::Ready(None) };
         let message = ready!(watcher.poll_message(cx));
@@ -167,10 +168,12 @@ impl Watcher {
             else {
                 continue;
             };
+
             let unconfirmed_for = lane.unconfirmed_for(now);
             if events.is_empty() && is_rejected(&self.subject.node, lane.gid) {
                 return Poll::Ready(Err(Unavailable::NoLeader { group: lane.gid }.into()));
             }
+
             let is_only_busy = || {
                 self.format.is_ordered()
                     && unconfirmed_for < BUSY_TIMEOUT

@@ -52,6 +52,7 @@ async fn write(
             .without_idle_limit();
     let beginning = Box::pin(NewBackup::begin(Arc::clone(&to), cut, options));
     let mut file = download.keep_alive_during(beginning).await?;
+
     let copy = Box::pin(async {
         let mut progress_at = Instant::now();
         while let Some(frames) = download.next().await? {
@@ -67,6 +68,7 @@ async fn write(
         }
         Ok(())
     });
+
     let copied = stop.run_until_cancelled(download.keep_alive_during(copy)).await;
     if let Err(error) = copied.unwrap_or(Err(ScheduleError::Stopping)) {
         file.abort().await;

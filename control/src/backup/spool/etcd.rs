@@ -101,16 +101,19 @@ pub(in crate::backup) async fn start(
         Ok(shard @ ..SHARDS) if group.gid != GroupId::META => ShardId(shard),
         _ => return Err(Status::invalid_argument("the group has no such shard")),
     };
+
     group.catch_up(Timeouts::for_node(&spools.node).step).await.map_err(unavailable)?;
     let view = group.state().map_err(unavailable)?;
     let view = view.ok_or_else(|| unavailable("the replica is closed"))?;
     let source = CollectionView { view, shard, collection };
+
     let Reply { revision, found, .. } = source.read(Read::Stats).map_err(unavailable)?;
     let ReadOutput::Stats(stats) = found else { unreachable!("a result matches its read") };
     let writer = SnapshotWriter::new(revision, &stats).map_err(unavailable)?;
     let file_bytes = writer.file_bytes();
     let slot = spools.etcd_slots.take(Slot { collection, file_bytes });
     let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are running"))?;
+
     let limit = (LIST_BYTES * stats.rows / stats.bytes.max(1)).clamp(1, RANGE_ROWS_MAX as u64);
     let limit = u32::try_from(limit).expect("a page has few rows");
     let page = RangeRead { range: KeyRange::default(), revision: None, limit, keys_only: true };
@@ -121,6 +124,7 @@ pub(in crate::backup) async fn start(
         node: Arc::clone(&spools.node),
         sort_path: spools.node.options.data.join(format!("spool-{}-keys", key.0)),
     });
+
     super::start(spools, group, key, encoder, Some(slot)).await?;
     Ok(peer::Exported { revision, file_bytes })
 }
@@ -151,11 +155,13 @@ impl SnapshotEncoder {
                 for row in &rows {
                     sorter.push(RevisedKey { revision: row.version, key: (*row.key).into() });
                 }
+
                 let Some(last) = rows.last().filter(|_| more) else {
                     *stage = Stage::Rows(mem::take(sorter).finish()?);
                     return Ok(());
                 };
                 page.range = KeyRange::default().after(&last.key);
+
                 if sorter.memory_bytes() >= SORT_BYTES {
                     // The last measurement of the disk may not include the earlier runs.
                     require_space(node, sorter.file_bytes() + SORT_BYTES as u64)?;
@@ -174,6 +180,7 @@ impl SnapshotEncoder {
                 let ReadOutput::Leases { leases, more } = found else {
                     unreachable!("a result matches its read")
                 };
+
                 leases.iter().for_each(|lease| writer.add_lease(lease.id, lease.ttl_ms));
                 *after = leases.last().map(|lease| lease.id);
                 if !more {
@@ -200,6 +207,7 @@ impl Encoder for SnapshotEncoder {
                 frames.extend(LAST_FRAME);
                 return Ok(Chunk { frames: frames.into(), is_last: true });
             }
+
             self.step()?;
             // Listing adds no frames, but the spool must be able to stop it.
             if matches!(self.stage, Stage::Keys { .. }) {

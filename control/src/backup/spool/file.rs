@@ -83,6 +83,7 @@ fn copy(
         if chunk.is_last {
             return Ok(());
         }
+
         // The file need not be durable, but one large write-back would stall the log's syncs.
         if pacer.add(chunk.frames.len()) {
             file.sync_data().map_err(|error| error.to_string())?;

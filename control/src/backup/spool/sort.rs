@@ -66,9 +66,11 @@ impl Sorter {
             Some(file) => file,
             None => self.file.insert(Arc::new(create_unlinked(path)?)),
         };
+
         let mut from =
             BufReader::new(FileCursor { file: Arc::clone(file), offset: self.file_bytes });
         self.runs.push(Box::new((0..self.unsorted.len()).map(move |_| read_key(&mut from))));
+
         self.unsorted.sort_unstable();
         let mut to = BufWriter::new(&**file);
         for RevisedKey { revision, key } in self.unsorted.drain(..) {
@@ -77,6 +79,7 @@ impl Sorter {
             to.write_all(&key)?;
         }
         to.flush()?;
+
         self.key_bytes = 0;
         self.file_bytes = file.metadata()?.len();
         Ok(())
