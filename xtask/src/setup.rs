@@ -41,6 +41,10 @@ pub(crate) enum Toolset {
     ConsoleLint,
     /// The linter of shell scripts.
     Shellcheck,
+    /// The linter of GitHub's workflows.
+    Actionlint,
+    /// For `.ci/build-book`.
+    Book,
     /// For the examples in Go, Python and shell.
     Examples,
     /// For the tests of encrypted backups in S3.

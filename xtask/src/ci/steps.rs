@@ -134,6 +134,12 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Lints, "shellcheck", SHELLCHECK)
         .about("lints of CI's scripts")
         .tools(&[Toolset::Shellcheck]),
+    Step::new(Lints, "actionlint", "actionlint")
+        .about("lints of GitHub's workflows")
+        .tools(&[Toolset::Actionlint, Toolset::Shellcheck]),
+    Step::new(Lints, "book", ".ci/build-book")
+        .about("the manual as a book, and its links")
+        .tools(&[Toolset::Book]),
     Step::new(Lints, "clippy", ".ci/lint clippy --bins --tests --examples -- -D warnings")
         .about("lints")
         .tools(&[Protoc]),
@@ -159,8 +165,8 @@ pub(super) const STEPS: &[Step] = &[
         .for_release(),
 ];
 
-const SHELLCHECK: &str =
-    "shellcheck .ci/check-dist .ci/check-sharing .ci/lint .ci/run python/lint python/test";
+const SHELLCHECK: &str = "shellcheck .ci/build-book .ci/build-release .ci/check-dist \
+    .ci/check-sharing .ci/lint .ci/run python/lint python/test";
 
 const IMAGE_FROM_SOURCE: &str = "env RDB_TEST_IMAGE_FROM_SOURCE=1 RDB_PROFILE=dist \
     cargo xtask test --profile containers promises --no-capture";

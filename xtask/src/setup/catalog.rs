@@ -1,8 +1,8 @@
 //! The table of tools: each one's name, source and programs, and the toolsets that need it.
 
 use super::Toolset::{
-    Cluster, Console, ConsoleLint, Containers, Deny, Examples, Faults, Helm, Kubernetes, Nextest,
-    Package, Protoc, Python, S3, Shellcheck, Training,
+    Actionlint, Book, Cluster, Console, ConsoleLint, Containers, Deny, Examples, Faults, Helm,
+    Kubernetes, Nextest, Package, Protoc, Python, S3, Shellcheck, Training,
 };
 use super::tool::Source::{Apt, Cargo, Conda, NewerDebian, Pip, Unpacked};
 use super::tool::Tool;
@@ -58,6 +58,8 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("etcd", NewerDebian(ETCD), &["etcd", "etcdctl", "etcdutl"], &[Cluster, Containers])
         .checked_by(&["etcd --version", "etcdctl version", "etcdutl version"])
         .at_least("3.5.22"),
+    Tool::new("actionlint", Conda(&["actionlint=1.7.12"]), &["actionlint"], &[Actionlint])
+        .checked_by(&["actionlint --version | grep -F 1.7.12"]),
     Tool::new("console", Conda(LINTERS), &["biome", "ruff", "tsc"], &[ConsoleLint]).checked_by(&[
         "biome --version | grep -Fw 2.4.10",
         "ruff --version | grep -Fw 0.16.9",
@@ -79,6 +81,12 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("cargo-nextest", Cargo(NEXTEST), &["cargo-nextest"], &[Nextest])
         .checked_by(&["cargo nextest --version"])
         .at_least(NEXTEST),
+    Tool::new("lychee", Cargo(LYCHEE), &["lychee"], &[Book])
+        .checked_by(&["lychee --version"])
+        .at_least(LYCHEE),
+    Tool::new("mdbook", Cargo(MDBOOK), &["mdbook"], &[Book])
+        .checked_by(&["mdbook --version"])
+        .at_least(MDBOOK),
     Tool::new("python", Pip("python/requirements.txt"), &[], &[Python])
         .checked_by(&["cmp python/requirements.txt target/tools/python/requirements.txt"]),
     Tool::new("schemathesis", Pip("tests/cluster/schemathesis/requirements.txt"), &[], &[Cluster])
@@ -104,6 +112,8 @@ pub(super) const FOR_ROOT: &[Tool] = &[
 ];
 
 const DENY: &str = "0.19.0";
+const LYCHEE: &str = "0.23.0";
+const MDBOOK: &str = "0.5.2";
 const NEXTEST: &str = "0.9.132";
 const ETCD: &[&str] = &["etcd-server", "etcd-client"];
 

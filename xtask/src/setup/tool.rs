@@ -33,7 +33,7 @@ pub(super) enum Source {
     NewerDebian(&'static [&'static str]),
     /// Packages from conda-forge.
     Conda(&'static [&'static str]),
-    /// This version of a cargo plugin.
+    /// This version of a Rust program: from conda-forge, or else compiled.
     Cargo(&'static str),
     /// A Python environment with the requirements in this file.
     Pip(&'static str),
@@ -134,7 +134,7 @@ impl Tool {
             Source::Conda(packages) => {
                 self.install_with(root, |prefix| conda(root, packages, prefix))
             }
-            // A prebuilt binary comes first, because compiling a plugin takes minutes.
+            // A prebuilt binary comes first, because compiling takes minutes.
             Source::Cargo(version) => self.install_with(root, |prefix| {
                 conda(root, &[&format!("{name}={version}")], prefix)
                     .or_else(|_| compile(root, &format!("{name}@{version}"), prefix))
