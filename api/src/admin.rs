@@ -5,6 +5,7 @@ pub mod advice;
 pub mod backup;
 pub mod cluster;
 pub mod health;
+pub mod metrics;
 pub mod schedule;
 pub mod snapshot;
 pub mod stall;

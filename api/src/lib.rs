@@ -8,9 +8,8 @@
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
 //!   [`meta`] commands. Each of those has an [`outcome`].
 //! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`health`], [`snapshot`],
-//!   [`backup`], [`schedule`] and [`activity`].
-//! * `runtime/`, process utilities such as [`meter`], [`budget`] and [`exit`].
-//! * Basics: [`id`], [`shard`], [`majority`] and [`version`].
+//!   [`backup`], [`schedule`], [`metrics`] and [`activity`].
+//! * Basics: [`id`], [`shard`], [`majority`], [`size`] and [`version`].
 
 mod admin;
 pub mod auth;
@@ -26,20 +25,19 @@ pub mod majority;
 pub mod query;
 pub mod quota;
 pub mod row;
-mod runtime;
 pub mod service;
 pub mod shard;
+pub mod size;
 pub mod version;
 pub mod watch;
 #[cfg(feature = "wire")]
 pub mod wire;
 
-pub use admin::{activity, advice, backup, cluster, health, schedule, snapshot, stall, status};
+pub use admin::{
+    activity, advice, backup, cluster, health, metrics, schedule, snapshot, stall, status,
+};
 pub use log::{
     action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
-};
-pub use runtime::{
-    account, budget, detached, exit, memory, meter, metrics, size, terminal, throttle,
 };
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};

@@ -1,7 +1,7 @@
 //! A body in memory, charged to the memory budget until its last clone is dropped.
 
-use api::budget::{MemoryBudget, Reservation, UNRESERVED_BYTES_MAX};
 use bytes::BytesMut;
+use runtime::budget::{MemoryBudget, Reservation, UNRESERVED_BYTES_MAX};
 
 /// Bytes together with their reservation in the memory budget.
 #[derive(Debug, Default)]

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use api::budget::MemoryBudget;
 use certificates::Reloading;
 use hyper::HeaderMap;
 use parking_lot::RwLock;
+use runtime::budget::MemoryBudget;
 use rustls::ClientConfig;
 use tokio::task::JoinHandle;
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::budget::MemoryBudget;
 use api::wire::error::Format;
 use api::wire::headers::STALLED;
 use api::wire::{etcd, is_endless};
@@ -11,6 +10,7 @@ use certificates::Reloading;
 use hyper::header::HeaderName;
 use hyper::{Request, StatusCode};
 use linger::Arriving;
+use runtime::budget::MemoryBudget;
 use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 

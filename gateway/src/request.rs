@@ -10,7 +10,6 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::budget::{MemoryBudget, Reservation};
 use api::limits::ETCD_REQUEST_BYTES_MAX;
 use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
 use api::wire::{dkv, etcd, gateway, kv};
@@ -21,6 +20,7 @@ use hyper::header::{CONNECTION, EXPECT, HOST, HeaderValue, ORIGIN, TRANSFER_ENCO
 use hyper::http::uri::{Authority, PathAndQuery, Scheme};
 use hyper::{HeaderMap, Method, Request, Uri};
 use linger::Arriving;
+use runtime::budget::{MemoryBudget, Reservation};
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 

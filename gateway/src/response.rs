@@ -5,7 +5,6 @@
 
 use std::convert::Infallible;
 
-use api::budget::MemoryBudget;
 use api::wire::gateway::Answer as Chunk;
 use api::wire::headers;
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::header::{HeaderName, HeaderValue, TRAILER};
 use hyper::{HeaderMap, Response, StatusCode};
+use runtime::budget::MemoryBudget;
 
 use crate::Body;
 use crate::buffer::Buffer;

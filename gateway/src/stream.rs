@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::budget::MemoryBudget;
 use api::wire::gateway::node_client::NodeClient;
 use api::wire::gateway::{Answer as Chunk, Request};
 use api::wire::headers::{MANY, PROXY_REQUEST, TAKES_CALLS};
@@ -14,6 +13,7 @@ use hyper::Uri;
 use hyper::client::conn::http2::SendRequest;
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
+use runtime::budget::MemoryBudget;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -262,7 +262,7 @@ mod tests {
     async fn a_response_over_the_budget_is_rejected_and_frees_its_memory() {
         let budget = MemoryBudget::new(256 << 20);
         let stream = stream(&budget).await;
-        let mut taken = api::budget::Reservation::default();
+        let mut taken = runtime::budget::Reservation::default();
         assert!(budget.grow(&mut taken, (256 << 20) - 2 * CHUNK_BYTES));
         for _ in 0..3 {
             assert_eq!(get(&stream, 3).await.0, 503);

@@ -14,8 +14,8 @@ use api::limits::{
     REQUEST_TIMEOUT_MAX, TXN_OPS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_HARD_MAX,
     WATCH_PROGRESS_INTERVAL,
 };
-use api::memory::NodeMemory;
 use api::service::Consistency;
+use runtime::memory::NodeMemory;
 
 pub use etcd_version::EtcdVersion;
 pub use log::{LogOptions, Logger};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::budget::Reservation;
 use api::service::Call;
 use axum::body::Body;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use runtime::budget::Reservation;
 
 use crate::guard::Guard;
 use crate::http::body;

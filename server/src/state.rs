@@ -5,10 +5,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use api::meter::Counter;
-use api::throttle::Throttle;
 use axum::http::HeaderValue;
 use parking_lot::Mutex;
+use runtime::meter::Counter;
+use runtime::throttle::Throttle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -9,12 +9,12 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use api::GroupId;
-use api::meter::{DurationHistogram, SizeHistogram};
 use api::metrics::LogMetrics;
 use disk::Fault;
 use disk::fault::OrFault;
 use openraft::RaftTypeConfig;
 use parking_lot::{Mutex, RwLock};
+use runtime::meter::{DurationHistogram, SizeHistogram};
 use tokio::sync::Semaphore;
 
 use crate::codec::Codec;

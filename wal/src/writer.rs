@@ -24,10 +24,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use api::GroupId;
-use api::meter::{DurationHistogram, SizeHistogram};
 use disk::Fault;
 use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
+use runtime::meter::{DurationHistogram, SizeHistogram};
 
 use crate::flushed::Flushed;
 use crate::identity;

@@ -4,7 +4,7 @@ use std::process::{self, Command};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{io, thread};
 
-use api::exit::Exit;
+use cli::exit::Exit;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;

@@ -19,8 +19,8 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use api::exit::Exit;
-use api::terminal::{Text, escape};
+use cli::exit::Exit;
+use cli::terminal::{Text, escape};
 
 /// The exit code and error message of a failed command.
 #[derive(Debug)]

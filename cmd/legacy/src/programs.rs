@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus, Stdio};
 
-use api::exit::Exit;
+use cli::exit::Exit;
 
 use crate::Failure;
 use crate::children::Child;

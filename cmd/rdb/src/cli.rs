@@ -372,7 +372,7 @@ fn usage_error(Problems(problems): Problems) -> Failure {
 }
 
 fn help_tail() -> String {
-    format!("{EXAMPLES}\n\n{}", api::exit::help(&CODES))
+    format!("{EXAMPLES}\n\n{}", cli::exit::help(&CODES))
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-pub use api::exit::Exit;
 use certificates::CertificateError;
+pub use cli::exit::Exit;
 
 /// The exit codes of this program, with their descriptions for `--help`.
 pub const CODES: [(Exit, &str); 10] = [

@@ -8,8 +8,8 @@ use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-use api::terminal::{Text, escape};
 use cli::progress::{Mode, Progress};
+use cli::terminal::{Text, escape};
 use nix::errno::Errno;
 use nix::libc::PIPE_BUF;
 use nix::poll::{PollFd, PollFlags, poll};

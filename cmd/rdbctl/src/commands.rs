@@ -205,5 +205,5 @@ impl Cli {
 }
 
 fn help_tail() -> String {
-    format!("{EXAMPLES}\n\n{}", api::exit::help(&CODES))
+    format!("{EXAMPLES}\n\n{}", cli::exit::help(&CODES))
 }

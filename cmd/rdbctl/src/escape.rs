@@ -2,7 +2,7 @@
 //!
 //! A field escapes its backslashes, so different keys are never printed as the same text.
 
-use api::terminal::{self, Text};
+use cli::terminal::{self, Text};
 
 /// Escapes control characters as `kind` says, and each byte that is not UTF-8 as `\xNN`.
 pub(crate) fn escape(bytes: &[u8], kind: Text) -> String {

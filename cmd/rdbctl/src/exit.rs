@@ -1,6 +1,6 @@
 //! The exit codes of `rdbctl`.
 
-pub use api::exit::Exit;
+pub use cli::exit::Exit;
 
 /// Every exit code of this program, with its description for `--help`.
 pub const CODES: [(Exit, &str); 12] = [

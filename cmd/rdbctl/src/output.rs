@@ -6,8 +6,8 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::ops::ControlFlow;
 
-use api::terminal::Text;
 use cli::progress::{Mode, Progress};
+use cli::terminal::Text;
 
 use crate::error::CommandError;
 use crate::escape::escape;

@@ -3,7 +3,7 @@
 //! Cells contain user data, so characters that would break a line or move a terminal's cursor are
 //! escaped.
 
-use api::terminal::Text;
+use cli::terminal::Text;
 use serde_json::Value;
 
 use crate::escape::escape;

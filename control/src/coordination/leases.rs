@@ -105,7 +105,7 @@ impl Leases for Control {
             let read = Read::Leases { after: all.last().map(|lease| lease.id) };
             let page = self.read_ordered(steps.read(), &collection, read).await?;
             let Some((ReadOutput::Leases { leases, more }, _)) = page else { return Ok(all) };
-            api::account::charge(leases.iter().map(Lease::memory_bytes).sum())
+            runtime::account::charge(leases.iter().map(Lease::memory_bytes).sum())
                 .map_err(|_| api::query::QueryError::TooLarge)?;
             all.extend(leases);
             if !more {

@@ -31,7 +31,8 @@ use api::service::{
 use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome};
 use api::version::WITHDRAWALS;
 use api::watch::EventKind;
-use api::{Condition, Operation, detached, limits};
+use api::{Condition, Operation, limits};
+use runtime::detached;
 
 use super::{Steps, observe, transaction};
 use crate::Control;

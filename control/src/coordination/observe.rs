@@ -6,7 +6,6 @@ use std::sync::Arc;
 use failpoints::bounds::or_tiny;
 use futures::StreamExt;
 
-use api::account::Account;
 use api::row::{KeyRange, Row};
 use api::service::{
     Call, Leader, Leaders, LockName, RequestError, Watch, WatchRequest, WatchStream,
@@ -15,6 +14,7 @@ use api::txn::RangeRead;
 use api::watch::{Event, EventKind};
 use api::{GroupId, Unavailable};
 use raft::request::INTERNAL_CALL;
+use runtime::account::Account;
 
 use super::Steps;
 use super::locks::{Depth, Queue, contender};

@@ -3,15 +3,15 @@
 //! A transaction that may write goes through the log, which yields only its revision and branches.
 //! Its results are then read from history. A read-only one is evaluated on a single view instead.
 
-use api::account::Account;
 use api::action::Action;
 use api::collection::Layout;
-use api::detached;
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::service::{Call, Consistency, RequestError, Transacted, Transaction};
 use api::txn::{TxnOutcome, TxnResults};
 use api::{GroupId, Unavailable, version};
 use raft::{Router, Target};
+use runtime::account::Account;
+use runtime::detached;
 
 use super::Steps;
 

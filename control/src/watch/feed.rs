@@ -16,7 +16,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use api::budget::{MemoryBudget, Reservation};
 use api::query::{Query, QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
 use api::service::Tenant;
@@ -24,6 +23,7 @@ use api::watch::{Event, Positions};
 use api::{CollectionId, GroupId, ShardSet};
 use raft::Node;
 use raft::request::lookup::{self, Freshness};
+use runtime::budget::{MemoryBudget, Reservation};
 
 use super::pace::Pace;
 use super::page;

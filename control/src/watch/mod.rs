@@ -27,8 +27,6 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use api::account::Account;
-use api::budget::MemoryBudget;
 use api::collection::{CatalogChange, History, Layout};
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
@@ -36,6 +34,8 @@ use api::service::{Call, Consistency, RequestError, Tenant, Watch, WatchRequest,
 use api::watch::Positions;
 use api::{CollectionId, GroupId, ShardSet, Unavailable, version};
 use raft::{Node, Target};
+use runtime::account::Account;
+use runtime::budget::MemoryBudget;
 
 use self::cursor::CursorFormat;
 use crate::Control;

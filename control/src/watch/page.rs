@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Unavailable;
-use api::account::Account;
-use api::budget::{MemoryBudget, Reservation, Reserved};
 use api::watch::Event;
 use bytes::Bytes;
 use raft::request::lookup::{self, QueryResult};
+use runtime::account::Account;
+use runtime::budget::{MemoryBudget, Reservation, Reserved};
 
 /// The result of a read, with the memory of its events.
 pub(super) struct Page {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::terminal::{Text, escape};
+use crate::terminal::{Text, escape};
 
 /// Moves the cursor to the start of the line and clears the line.
 const CLEAR_LINE: &str = "\r\u{1b}[K";

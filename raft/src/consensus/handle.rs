@@ -19,8 +19,8 @@ use openraft::{LinearizerOption, Raft};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use api::meter::DurationHistogram;
 use api::{CommandResults, GroupId, NodeId, Payload, Unavailable};
+use runtime::meter::DurationHistogram;
 
 use crate::consensus::storage::StateMachine;
 use crate::consensus::{

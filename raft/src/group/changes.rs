@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use api::meter::Counter;
 use api::status::ELECTIONS_WINDOW;
+use runtime::meter::Counter;
 
 /// The leader changes that a replica has observed.
 #[derive(Default)]

@@ -33,8 +33,8 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, Semaphore, watch};
 use tokio::time::Instant;
 
-use api::meter::{Counter, DurationHistogram};
 use api::{Content, GroupId, NodeId, Payload, Unavailable};
+use runtime::meter::{Counter, DurationHistogram};
 use state::cost::UnappliedValues;
 use state::{Applied, Store};
 

@@ -25,8 +25,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use api::limits::READERS_MAX;
-use api::meter::DurationHistogram;
 use api::{GroupId, Unavailable};
+use runtime::meter::DurationHistogram;
 
 use super::batching::GroupCommit;
 use super::pipeline::{Pipeline, Size};

@@ -37,8 +37,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use api::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, QUEUE_BYTES_MAX, QUEUE_COMMANDS_MAX};
-use api::meter::{Counter, DurationHistogram};
 use api::{Command, CommandResult, GroupId, Unavailable};
+use runtime::meter::{Counter, DurationHistogram};
 
 use super::batching::GroupCommit;
 use super::pipeline::{Pipeline, Size};

@@ -10,10 +10,10 @@ use failpoints::{CrashPoint, InjectedBug};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use api::meter::WorkMeter;
 use api::{ClusterId, Incarnation};
 use disk::Fault;
 use disk::fault::OrFault;
+use runtime::meter::WorkMeter;
 
 use crate::identity::generations::{Generation, GenerationCheck, Generations};
 use crate::identity::rejoin::{self, Rejoin};

@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
-use api::throttle::Throttle;
 use api::topology::{self};
 use api::version;
 use api::wire::peer;
@@ -21,6 +20,7 @@ use api::wire::peer::founding_client::FoundingClient;
 use api::wire::peer::founding_server::Founding;
 use api::wire::peer::hello_response::State;
 use api::{ClusterId, GroupId, Incarnation, majority};
+use runtime::throttle::Throttle;
 
 use crate::group::registry::{connection, peer_name};
 use crate::group::view::Cluster;

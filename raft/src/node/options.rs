@@ -8,8 +8,8 @@ use std::time::Duration;
 use api::GroupId;
 use api::backup::BackupId;
 use api::cluster::Settings;
-use api::memory::NodeMemory;
 use api::topology::Zone;
+use runtime::memory::NodeMemory;
 
 use crate::consensus::Timers;
 use crate::host::clock::{Clock, Entropy};

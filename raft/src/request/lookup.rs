@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use api::account::{self, Account};
 use api::encode::Encode;
 use api::limits::TXN_CHANGED_BYTES_MAX;
 use api::query::{Query, QueryError, Read, ReadOutput, Reply};
@@ -19,6 +18,7 @@ use api::wire::peer::lookup_client::LookupClient;
 use api::wire::peer::lookup_response::Result as Wire;
 use api::wire::peer::lookup_server::Lookup;
 use api::{GroupId, NodeId, Unavailable};
+use runtime::account::{self, Account};
 use state::Interrupt;
 
 use crate::group::Group;

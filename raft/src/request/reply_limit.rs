@@ -4,8 +4,8 @@
 //! its size, and the read runs again once it has that memory. Older releases neither state a limit
 //! nor obey one, and their replies are charged on arrival.
 
-use api::account::Account;
 use prost::Message;
+use runtime::account::Account;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 

@@ -109,7 +109,7 @@ impl Fixture {
             founding_delay: Duration::ZERO,
             rejoin: false,
             initial_members: Vec::new(),
-            memory: api::memory::NodeMemory::default(),
+            memory: runtime::memory::NodeMemory::default(),
             restoring: None,
             controller: false,
             zone: None,

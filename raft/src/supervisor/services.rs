@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tonic::service::Routes;
 
-use api::throttle::Throttle;
 use api::wire::peer::campaign_server::CampaignServer;
 use api::wire::peer::founding_server::FoundingServer;
 use api::wire::peer::lookup_server::LookupServer;
 use api::wire::peer::replication_server::ReplicationServer;
 use api::wire::peer::request_server::RequestServer;
 use api::wire::peer::snapshot_server::SnapshotServer;
+use runtime::throttle::Throttle;
 
 use crate::campaign::CampaignService;
 use crate::membership::hello::MembershipService;

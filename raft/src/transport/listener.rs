@@ -18,7 +18,7 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 use api::limits::GROUPS_MAX;
-use api::throttle::Throttle;
+use runtime::throttle::Throttle;
 
 use crate::transport::peers::{DEPTH_MAX, Peers};
 use crate::transport::receipts::Receipts;

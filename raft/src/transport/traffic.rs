@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use api::NodeId;
-use api::meter::{Counter, DurationHistogram};
 use api::metrics::PeerTraffic;
+use runtime::meter::{Counter, DurationHistogram};
 
 use crate::transport::BoxStream;
 

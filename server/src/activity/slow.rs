@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use api::GroupId;
 use api::activity::{KeyEncoding, SlowReport, SlowRequest};
-use api::throttle::Throttle;
 use parking_lot::Mutex;
+use runtime::throttle::Throttle;
 use tracing::warn;
 
 use super::keys::{self, Keys};

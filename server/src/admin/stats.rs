@@ -1,7 +1,7 @@
 //! The few numbers of each node that show how busy the cluster is: the body of `/v1/stats`.
 
-use api::meter::DurationHistogram;
 use api::service::PeerReport;
+use runtime::meter::DurationHistogram;
 use serde::{Deserialize, Serialize};
 
 use crate::metrics::requests::is_row_op;

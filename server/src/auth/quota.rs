@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::auth::Limit;
-use api::budget::MemoryBudget;
 use api::limits::{
     CERTIFICATES_MAX, ETCD_SNAPSHOTS_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX,
     TOKENS_MAX,
@@ -19,6 +18,7 @@ use api::limits::{
 use api::service::Tenant;
 use axum::http::StatusCode;
 use parking_lot::Mutex;
+use runtime::budget::MemoryBudget;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 

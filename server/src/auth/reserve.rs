@@ -1,7 +1,7 @@
 //! Memory that is set aside for the pools other than [`Pool::Data`].
 
-use api::budget::MemoryBudget;
-use api::memory::NodeMemory;
+use runtime::budget::MemoryBudget;
+use runtime::memory::NodeMemory;
 
 use super::pool::{PerPool, Pool};
 
@@ -54,7 +54,7 @@ fn is_above(budget: &MemoryBudget, percent: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use api::budget::Reservation;
+    use runtime::budget::Reservation;
 
     use super::*;
 

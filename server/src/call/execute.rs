@@ -8,10 +8,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use api::budget::Reservation;
-use api::{Applied, detached};
+use api::Applied;
 use axum::http::StatusCode;
 use futures::future::BoxFuture;
+use runtime::budget::Reservation;
+use runtime::detached;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;

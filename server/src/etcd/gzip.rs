@@ -4,9 +4,9 @@
 
 use std::io::Read;
 
-use api::budget::{MemoryBudget, Reservation, Reserved, UNRESERVED_BYTES_MAX};
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
+use runtime::budget::{MemoryBudget, Reservation, Reserved, UNRESERVED_BYTES_MAX};
 use tonic::Code;
 
 use super::error::Error;

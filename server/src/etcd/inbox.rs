@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::budget::{MemoryBudget, Reservation};
 use api::limits::BODY_BYTES_FRAME;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
@@ -10,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
+use runtime::budget::{MemoryBudget, Reservation};
 use tokio::time::timeout;
 
 use super::error::{Error, TOO_MANY_OPS};

@@ -45,7 +45,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::budget::Reservation;
 use api::wire::etcd as wire;
 use axum::Router;
 use axum::body::Body;
@@ -58,6 +57,7 @@ use axum::routing::any;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
+use runtime::budget::Reservation;
 use tokio::time::Instant;
 
 use crate::activity::{Keys, Trace};

@@ -1,6 +1,5 @@
 //! Sends responses and errors, as gRPC or in the form of etcd's JSON gateway.
 
-use api::budget::Reserved;
 use api::wire::etcd::{KeyValue, RangeResponse};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
+use runtime::budget::Reserved;
 use serde_json::json;
 use tonic::{Code, Status};
 

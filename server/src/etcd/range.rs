@@ -8,8 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::account::OutOfMemory;
-use api::budget::{Priority, Reservation, Reserved};
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
 use api::service::Count;
@@ -17,6 +15,8 @@ use api::txn::{OpResult, RangeRead, Txn, TxnOp};
 use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use runtime::account::OutOfMemory;
+use runtime::budget::{Priority, Reservation, Reserved};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use api::budget::Reservation;
 use api::limits::ETCD_WRITE_RESULT_BYTES_MAX;
 use api::service::{Call, Consistency, Transacted, Transaction};
 use api::txn::Txn;
 use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
 use api::wire::headers::COLLECTION;
+use runtime::budget::Reservation;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::Error;

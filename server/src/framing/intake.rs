@@ -9,9 +9,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use api::budget::{MemoryBudget, Priority, Reservation};
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
+use runtime::budget::{MemoryBudget, Priority, Reservation};
 use tokio::time::{Sleep, sleep};
 
 use crate::http::body::BODY_COPIES;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api::budget::{Reservation, Reserved};
 use api::limits::BODY_BYTES_FRAME;
 use api::service::Call;
 use api::wire::error::Format;
@@ -13,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
+use runtime::budget::{Reservation, Reserved};
 use tonic::Status;
 
 use super::call::GrpcCall;

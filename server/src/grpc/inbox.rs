@@ -6,13 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use api::budget::Reservation;
 use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 use prost::Message;
+use runtime::budget::Reservation;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RequestId;
-use api::budget::{MemoryBudget, Priority, Reservation, Reserved};
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use api::service::{Call, OutsideId};
 use api::wire::kv;
@@ -26,6 +25,7 @@ use futures::future::Either;
 use futures::stream::{FuturesUnordered, StreamExt};
 use http_body_util::BodyExt;
 use prost::Message;
+use runtime::budget::{MemoryBudget, Priority, Reservation, Reserved};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,9 +1,9 @@
 //! Reserves the memory for the results of a [`Guard`]'s calls.
 
-use api::account::Account;
-use api::budget::{Priority, Reservation};
 use api::service::{Call, RequestError};
 use api::txn::Txn;
+use runtime::account::Account;
+use runtime::budget::{Priority, Reservation};
 
 use super::Guard;
 use super::kv::of_read;

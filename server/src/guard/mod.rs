@@ -26,11 +26,11 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use api::account::Account;
 use api::auth::audit::Actor;
-use api::budget::MemoryBudget;
 use api::limits::TXN_RESULT_BYTES_MAX;
 use api::service::{Call, Consistency, Tenant};
+use runtime::account::Account;
+use runtime::budget::MemoryBudget;
 
 use crate::activity::Trace;
 use crate::auth::credentials::Credentials;

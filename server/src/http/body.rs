@@ -3,11 +3,11 @@
 //! A declared length over the limit is rejected before anything is read. A body without a declared
 //! length is cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
 
-use api::budget::{MemoryBudget, Priority, Reservation};
 use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
+use runtime::budget::{MemoryBudget, Priority, Reservation};
 use tokio::time::timeout;
 
 use crate::http::error::HttpError;

@@ -6,12 +6,12 @@
 
 use std::borrow::Cow;
 
-use api::account::OutOfMemory;
 use api::service::RequestError;
 use api::wire::error::{Format, Problem};
 use api::{Applied, Unavailable};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
+use runtime::account::OutOfMemory;
 use tonic::Code;
 
 use crate::http::reply::Reply;

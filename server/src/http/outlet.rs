@@ -8,11 +8,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use api::account::{Account, OutOfMemory};
-use api::budget::{MemoryBudget, Priority, Reservation, Reserved, UNRESERVED_BYTES_MAX};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
+use runtime::account::{Account, OutOfMemory};
+use runtime::budget::{MemoryBudget, Priority, Reservation, Reserved, UNRESERVED_BYTES_MAX};
 use tokio::sync::oneshot;
 use tokio::time::{Timeout, timeout};
 

@@ -2,8 +2,6 @@
 
 use std::io;
 
-use api::account::{Account, OutOfMemory};
-use api::budget::{Reservation, Reserved};
 use api::outcome::Value;
 use api::row::{LeaseId, Lifetime};
 use api::service::{Found, Route, WriteResult, Written};
@@ -14,6 +12,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use runtime::account::{Account, OutOfMemory};
+use runtime::budget::{Reservation, Reserved};
 use serde::Serialize;
 
 use crate::http::error::HttpError;
@@ -212,7 +212,7 @@ impl io::Write for ByteCount {
 #[cfg(test)]
 mod tests {
     use api::Applied;
-    use api::budget::MemoryBudget;
+    use runtime::budget::MemoryBudget;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //!
 //! The counters never decrease.
 
-use api::meter::Counter;
+use runtime::meter::Counter;
 
 /// The events since the server was created.
 #[derive(Debug, Default)]

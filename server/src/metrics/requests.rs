@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::meter::{Distribution, DurationHistogram};
+use api::metrics::Distribution;
 use parking_lot::Mutex;
+use runtime::meter::DurationHistogram;
 use tokio::time::Instant;
 
 /// The `op` labels of the REST and gRPC APIs.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::meter::{Counter, DurationHistogram};
+use runtime::meter::{Counter, DurationHistogram};
 
 /// The names of gRPC's status codes in Go, by number.
 pub(crate) const CODES: [&str; 17] = [

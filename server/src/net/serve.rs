@@ -16,8 +16,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use api::service::Service;
-use api::throttle::Throttle;
 use futures::future::BoxFuture;
+use runtime::throttle::Throttle;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -1,7 +1,7 @@
 //! Tests requests at a node whose memory budgets are used up.
 
-use api::budget::{MemoryBudget, Reservation};
-use api::memory::NodeMemory;
+use runtime::budget::{MemoryBudget, Reservation};
+use runtime::memory::NodeMemory;
 use serde_json::json;
 
 use crate::harness::{Response, start_with};

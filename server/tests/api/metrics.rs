@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use api::cluster::{Group, GroupState, NodeState, Overview, Transfer, Warning, WarningCode};
-use api::meter::{DurationHistogram, SizeHistogram};
 use api::metrics::{
     DiskSpace, GroupMetrics, LogMetrics, Metrics, RaftMetrics, ScrubMetrics, StateMetrics,
 };
 use api::service::RequestError;
 use api::{GroupId, Unavailable};
 use fake::Fault;
+use runtime::meter::{DurationHistogram, SizeHistogram};
 
 use crate::harness::{Node, Response, start};
 

@@ -1,6 +1,5 @@
 //! Serves a [`Query`] from one view.
 
-use api::account;
 use api::limits::{ETCD_WRITE_RESULT_BYTES_MAX, TXN_OPS_HARD_MAX, TXN_RESULT_BYTES_MAX};
 use api::query::{Query, QueryError, Read, ReadOutput, Reply, Stats};
 use api::row::KeyRange;
@@ -8,6 +7,7 @@ use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::{CollectionId, RowKind, ShardId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
+use runtime::account;
 
 use super::history::changes::ChangeRequest;
 use super::history::past::{Point, end_of};

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use api::meter::WorkMeter;
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use failpoints::CrashPoint;
 use parking_lot::Mutex;
+use runtime::meter::WorkMeter;
 use tokio::sync::watch;
 
 use super::{Driver, Shared};

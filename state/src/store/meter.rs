@@ -1,6 +1,6 @@
 //! The metrics that a store collects.
 
-use api::meter::{Counter, DurationHistogram};
+use runtime::meter::{Counter, DurationHistogram};
 
 /// The metrics of one group's state since it was opened.
 #[derive(Debug, Default)]

@@ -46,10 +46,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use api::GroupId;
-use api::meter::{Counter, WorkMeter};
 use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
 use parking_lot::Mutex;
+use runtime::meter::{Counter, WorkMeter};
 use tokio::sync::watch;
 
 use crate::files::folder::Folder;

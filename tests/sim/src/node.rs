@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use api::GroupId;
 use api::cluster::{self, AdminRequest, Overview};
-use api::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
 use api::schedule::NodeBackups;
 use api::service::{Admin, Call, Monitor, RequestError};
 use api::status::{Diagnostics, Status};
@@ -19,6 +18,7 @@ use raft::host::storage::STATE_FOLDER;
 use raft::{Claim, Fatal, Node, Options, SnapshotTrigger, StorageOptions, Timers, World};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use runtime::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
 use state::MetaState;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};

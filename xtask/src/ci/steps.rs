@@ -123,7 +123,7 @@ pub(super) const STEPS: &[Step] = &[
         .about("that one role's overload spares another role")
         .tools(&[Toolset::Containers])
         .needing(ENGINE)
-        .in_turn(2, &["api/src/runtime/", "tests/chaos/src/bin/overload/"]),
+        .in_turn(2, &["lib/runtime/src/", "tests/chaos/src/bin/overload/"]),
     Step::new(Lints, "fmt", ".ci/idle cargo fmt --all --check").about("formatting"),
     Step::new(Lints, "tidy", "cargo xtask tidy").about("the house rules"),
     Step::new(Lints, "deny", "cargo deny check --hide-inclusion-graph bans licenses sources")

@@ -18,11 +18,12 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 32] = [
+const CRATES: [Crate; 33] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "runtime", uses: &["api"], tests_use: &[] },
     Crate { name: "bbolt", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api", "bbolt"], tests_use: &["fuzz"] },
     Crate { name: "archive", uses: &["api", "backup"], tests_use: &["fuzz"] },
@@ -31,21 +32,35 @@ const CRATES: [Crate; 32] = [
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "platform", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints", "platform"], tests_use: &[] },
-    Crate { name: "wal", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz"] },
-    Crate { name: "state", uses: &["api", "disk", "failpoints"], tests_use: &["fuzz", "wal"] },
+    Crate { name: "wal", uses: &["api", "disk", "failpoints", "runtime"], tests_use: &["fuzz"] },
+    Crate {
+        name: "state",
+        uses: &["api", "disk", "failpoints", "runtime"],
+        tests_use: &["fuzz", "wal"],
+    },
     Crate {
         name: "raft",
-        uses: &["api", "certificates", "disk", "failpoints", "state", "wal"],
+        uses: &["api", "certificates", "disk", "failpoints", "runtime", "state", "wal"],
         tests_use: &["fuzz", "pki"],
     },
     Crate {
         name: "control",
-        uses: &["api", "archive", "backup", "disk", "failpoints", "raft", "state", "wal"],
+        uses: &[
+            "api",
+            "archive",
+            "backup",
+            "disk",
+            "failpoints",
+            "raft",
+            "runtime",
+            "state",
+            "wal",
+        ],
         tests_use: &[],
     },
     Crate {
         name: "server",
-        uses: &["api", "certificates", "linger", "platform"],
+        uses: &["api", "certificates", "linger", "platform", "runtime"],
         tests_use: &["fake", "fuzz", "pki"],
     },
     Crate { name: "fake", uses: &["api", "server"], tests_use: &[] },
@@ -54,7 +69,11 @@ const CRATES: [Crate; 32] = [
         uses: &["api", "failpoints"],
         tests_use: &["certificates", "fake", "fuzz", "pki", "server"],
     },
-    Crate { name: "gateway", uses: &["api", "certificates", "linger"], tests_use: &["server"] },
+    Crate {
+        name: "gateway",
+        uses: &["api", "certificates", "linger", "runtime"],
+        tests_use: &["server"],
+    },
     Crate {
         name: "rdb",
         uses: &[
@@ -69,6 +88,7 @@ const CRATES: [Crate; 32] = [
             "gateway",
             "platform",
             "raft",
+            "runtime",
             "server",
             "state",
             "wal",
@@ -81,7 +101,7 @@ const CRATES: [Crate; 32] = [
         uses: &["api", "archive", "backup", "cli", "load", "client", "platform"],
         tests_use: &["fake", "fuzz", "server"],
     },
-    Crate { name: "legacy", uses: &["api", "disk", "platform"], tests_use: &[] },
+    Crate { name: "legacy", uses: &["api", "cli", "disk", "platform"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate {
         name: "sim",
@@ -94,6 +114,7 @@ const CRATES: [Crate; 32] = [
             "failpoints",
             "oracle",
             "raft",
+            "runtime",
             "state",
             "wal",
         ],

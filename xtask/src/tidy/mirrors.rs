@@ -13,7 +13,7 @@ const SETTINGS: &str = "cmd/rdb/src/config/setting.rs";
 /// Each program's name, and the file that lists its exit codes.
 const EXITS: [(&str, &str); 2] =
     [("rdb", "cmd/rdb/src/exit.rs"), ("rdbctl", "cmd/rdbctl/src/exit.rs")];
-const EXIT_NUMBERS: &str = "api/src/runtime/exit.rs";
+const EXIT_NUMBERS: &str = "lib/cli/src/exit.rs";
 const SETTINGS_PAGE: &str = "docs/reference/configuration.md";
 const EXITS_PAGE: &str = "docs/reference/exit-codes.md";
 const README: &str = "README.md";

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Group, Node};
-use api::exit::Exit;
+use cli::exit::Exit;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
-use api::exit::Exit;
 use clap::{Args, Parser};
+use cli::exit::Exit;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::storage::{Config, Storage};

@@ -1,6 +1,6 @@
 //! Collects the tables and problems that `rdb inspect` finds, and prints them as text or JSON.
 
-use api::terminal::{Text, escape};
+use cli::terminal::{Text, escape};
 use disk::Fault;
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@
 
 use std::fmt::{Display, Write};
 
-use api::meter::Distribution;
+use api::metrics::Distribution;
 use axum::http::HeaderMap;
 
 use super::catalogue::{Metric, MetricType};

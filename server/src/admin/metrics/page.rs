@@ -2,13 +2,13 @@
 
 use api::cluster::{GroupState, NodeState, Overview, WarningCode};
 use api::health::{EndpointResponse, Report};
-use api::memory::NodeMemory;
-use api::meter::Distribution;
+use api::metrics::Distribution;
 use api::metrics::{GroupMetrics, Metrics};
 use api::quota::QuotaUsage;
 use api::stall::{Stage, Stall};
 use api::status::{AuthStatus, Diagnostics, Status};
 use api::{GroupId, ShardSet};
+use runtime::memory::NodeMemory;
 
 use super::catalogue::{self as metric, Metric};
 use super::exposition::{Exposition, Format};

@@ -9,7 +9,6 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::iter::Peekable;
 
-use api::account;
 use api::limits::RANGE_BYTES_MAX;
 use api::query::{QueryError, ReadOutput};
 use api::row::{self, KeyRange};
@@ -18,6 +17,7 @@ use api::{CollectionId, RowKind, ShardId};
 use bytes::Bytes;
 use disk::Fault;
 use failpoints::bounds::or_tiny;
+use runtime::account;
 
 use super::past::end_of;
 use super::{ChangeKey, after_version, change_key};

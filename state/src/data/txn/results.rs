@@ -3,12 +3,12 @@
 //! A first response and a replay take this same path, so they are equal. It ignores compactions,
 //! because the transaction was valid when it ran.
 
-use api::account::{self, OutOfMemory};
 use api::query::QueryError;
 use api::row::Row;
 use api::txn::{OpResult, RangeRead, Txn, TxnOp, TxnOutcome, TxnResults};
 use api::{Operation, RowKind, Verdict};
 use disk::Fault;
+use runtime::account::{self, OutOfMemory};
 
 use super::{Planner, Stop};
 use crate::data::history::change_key;

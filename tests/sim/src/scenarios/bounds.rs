@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use api::Condition;
-use api::account::{Account, OutOfMemory};
-use api::budget::{MemoryBudget, Reservation};
 use api::collection::{History, Layout, Retention, Settings};
 use api::row::KeyRange;
 use api::service::{Collections, Elections, Get, Kv, LockName, RequestError, Watch, WatchRequest};
 use control::Control;
 use futures::TryStreamExt;
+use runtime::account::{Account, OutOfMemory};
+use runtime::budget::{MemoryBudget, Reservation};
 use tokio::time::sleep;
 
 use crate::frontend::valid_write;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::RequestId;
 use api::service::{
     Call, Grant, LockLease, LockName, LockRequest, LockState, Locks, OutsideId, RequestError,
 };
-use api::{RequestId, detached};
 use bytes::Bytes;
 use control::Control;
+use runtime::detached;
 use tokio::time::{sleep, timeout};
 
 use crate::scenario::Scenario;

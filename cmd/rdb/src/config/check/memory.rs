@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use api::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
 use platform::cgroup;
+use runtime::memory::{LIMIT_BYTES_DEFAULT, NodeMemory};
 use server::options::WATCHES_DEFAULT;
 
 use super::{Checker, WATCHES_MAX};

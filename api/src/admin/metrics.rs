@@ -4,7 +4,17 @@
 //! the node cannot know yet is absent, never zero.
 
 use crate::id::{GroupId, NodeId};
-use crate::meter::Distribution;
+
+/// The contents of a histogram at one moment.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Distribution {
+    /// Each upper bound, with the cumulative number of observations at or below it.
+    pub buckets: Vec<(f64, u64)>,
+    /// The total number of observations.
+    pub count: u64,
+    /// The sum of all observations.
+    pub sum: f64,
+}
 
 /// All measurements of one node.
 #[derive(Clone, Debug, Default, PartialEq)]

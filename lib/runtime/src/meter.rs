@@ -6,6 +6,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use api::metrics::Distribution;
+
 /// The bucket bounds of [`DurationHistogram`] in microseconds: 0.1 ms to 10 s in steps of 1, 2, 5.
 const MICROS: [u64; 16] = [
     100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
@@ -103,17 +105,6 @@ impl SizeHistogram {
     pub fn read(&self) -> Distribution {
         self.0.read(&COUNTS, 1.0)
     }
-}
-
-/// The contents of a histogram at one moment.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Distribution {
-    /// Each upper bound, with the cumulative number of observations at or below it.
-    pub buckets: Vec<(f64, u64)>,
-    /// The total number of observations.
-    pub count: u64,
-    /// The sum of all observations.
-    pub sum: f64,
 }
 
 /// Observations by bucket. Each is counted in the first bucket that it fits.
