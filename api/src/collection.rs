@@ -23,8 +23,8 @@ impl Layout {
     /// The shard that holds `key` in the collection `name`.
     pub fn shard(self, name: &str, key: &[u8]) -> ShardId {
         match self {
-            Self::Hashed => shard::of_key(name, key),
-            Self::Ordered => shard::of_key(name, b""),
+            Self::Hashed => shard::for_key(name, key),
+            Self::Ordered => shard::for_key(name, b""),
         }
     }
 

@@ -218,7 +218,7 @@ byte_id!(
     16
 );
 
-/// The namespace of idempotency keys, before [`RequestId::of_principal`] scopes them.
+/// The namespace of idempotency keys, before [`RequestId::for_principal`] scopes them.
 const PRINCIPAL: &[u8] = b"anonymous";
 
 /// The namespace of the ids that the proxy assigns.
@@ -262,7 +262,7 @@ impl RequestId {
     /// Scopes this id to a principal, such as `token:app`, so that the ids of different principals
     /// cannot collide.
     #[must_use]
-    pub fn of_principal(self, principal: &str) -> Self {
+    pub fn for_principal(self, principal: &str) -> Self {
         Self::hashed(principal.as_bytes(), &self.0)
     }
 

@@ -8,7 +8,7 @@ use crate::NodeId;
 pub type Voters = [BTreeSet<NodeId>];
 
 /// Returns the size of the smallest majority of `count` voters.
-pub const fn of(count: usize) -> usize {
+pub const fn size(count: usize) -> usize {
     count / 2 + 1
 }
 
@@ -16,7 +16,7 @@ pub const fn of(count: usize) -> usize {
 /// result is false if there are no voters.
 pub fn agrees(voters: &Voters, agrees: impl Fn(NodeId) -> bool) -> bool {
     let agreed = |set: &BTreeSet<NodeId>| set.iter().filter(|id| agrees(**id)).count();
-    !voters.is_empty() && voters.iter().all(|set| agreed(set) >= of(set.len()))
+    !voters.is_empty() && voters.iter().all(|set| agreed(set) >= size(set.len()))
 }
 
 /// Returns the union of the voter sets.

@@ -25,7 +25,7 @@ const SHARD_SHIFT: u32 = u64::BITS - SHARDS.ilog2();
 const _: () = assert!(SHARDS.is_power_of_two());
 
 /// Returns the shard that holds `key` of the collection named `collection`.
-pub fn of_key(collection: &str, key: &[u8]) -> ShardId {
+pub fn for_key(collection: &str, key: &[u8]) -> ShardId {
     let mut hasher = Xxh3Default::new();
     hasher.update(collection.as_bytes());
     hasher.update(&[0]);
@@ -85,7 +85,7 @@ mod tests {
             ("orders", "2026-11-21", 272),
         ];
         for (collection, key, shard) in golden {
-            assert_eq!(of_key(collection, key.as_bytes()), ShardId(shard), "{collection}/{key}");
+            assert_eq!(for_key(collection, key.as_bytes()), ShardId(shard), "{collection}/{key}");
         }
     }
 
@@ -95,7 +95,7 @@ mod tests {
         // With 2,000 keys per shard, a deviation of 10% is 4.5 standard deviations.
         for number in 0..2_000 * u32::from(SHARDS) {
             let [a, b, c, d] = number.to_be_bytes();
-            keys[usize::from(of_key("test", &[b'{', b'k', b'}', a, b, c, d]).0)] += 1;
+            keys[usize::from(for_key("test", &[b'{', b'k', b'}', a, b, c, d]).0)] += 1;
         }
         assert!(keys.iter().all(|count| (1_800..=2_200).contains(count)), "{keys:?}");
     }
@@ -125,7 +125,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_key_has_a_shard_below_the_count(collection in ".{1,20}", key in ".{0,40}") {
-            prop_assert!(of_key(&collection, key.as_bytes()).0 < SHARDS);
+            prop_assert!(for_key(&collection, key.as_bytes()).0 < SHARDS);
         }
     }
 }

@@ -131,7 +131,7 @@ impl Positions {
     }
 
     /// The positions of only these shards.
-    pub fn of(&self, wanted: ShardSet) -> Self {
+    pub fn subset(&self, wanted: ShardSet) -> Self {
         let entries = self.entries.iter().map(|(shards, position)| (*shards & wanted, *position));
         Self { entries: entries.filter(|(shards, _)| !shards.is_empty()).collect() }
     }

@@ -56,13 +56,13 @@ impl Leaders {
     pub fn endpoint(&self, collection: &str, key: &[u8]) -> Option<usize> {
         let table = self.table.lock();
         let key = if table.ordered.contains(collection) { &[] } else { key };
-        let shard = api::shard::of_key(collection, key);
+        let shard = api::shard::for_key(collection, key);
         table.shards.get(usize::from(shard.0)).copied().flatten()
     }
 
     /// Infers a collection's layout from the shard that served one of its keys.
     pub(crate) fn learn_layout(&self, collection: &str, key: &[u8], shard: ShardId) {
-        let is_shard_of = |key| api::shard::of_key(collection, key) == shard;
+        let is_shard_of = |key| api::shard::for_key(collection, key) == shard;
         let (fits_hashed, fits_ordered) = (is_shard_of(key), is_shard_of(&[]));
         let ordered = &mut self.table.lock().ordered;
         if !fits_ordered {
@@ -126,7 +126,7 @@ mod tests {
     const KEY: &[u8] = b"k";
 
     fn record(leaders: &Leaders, endpoint: usize, served_by: &str, leader: &str) -> Option<usize> {
-        leaders.told(endpoint, served_by, api::shard::of_key(COLLECTION, KEY), leader);
+        leaders.told(endpoint, served_by, api::shard::for_key(COLLECTION, KEY), leader);
         leaders.endpoint(COLLECTION, KEY)
     }
 
@@ -151,11 +151,11 @@ mod tests {
 
     #[test]
     fn all_keys_of_an_ordered_collection_share_one_leader() {
-        let (leaders, home) = (Leaders::among(2), api::shard::of_key(COLLECTION, b""));
+        let (leaders, home) = (Leaders::among(2), api::shard::for_key(COLLECTION, b""));
         leaders.told(1, "b", home, "b");
         leaders.learn_layout(COLLECTION, KEY, home);
         assert_eq!(leaders.endpoint(COLLECTION, b"any"), Some(1));
-        leaders.learn_layout(COLLECTION, KEY, api::shard::of_key(COLLECTION, KEY));
+        leaders.learn_layout(COLLECTION, KEY, api::shard::for_key(COLLECTION, KEY));
         assert_eq!(leaders.endpoint(COLLECTION, b"any"), None);
     }
 
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn an_endpoint_that_has_failed_is_avoided_until_it_responds() {
         let leaders = Leaders::among(3);
-        let shard = api::shard::of_key("c", b"k");
+        let shard = api::shard::for_key("c", b"k");
         leaders.lost(0);
         leaders.told(1, "n1", shard, "n2");
         assert_eq!(leaders.endpoint("c", b"k"), Some(2));

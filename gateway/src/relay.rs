@@ -63,7 +63,7 @@ impl Relay {
     pub(crate) async fn handle(&self, request: Request<Arriving>) -> HttpResponse {
         let is_grpc = request::is_grpc(request.uri());
         let is_etcd = etcd::is_route(request.uri().path());
-        let format = Format::of(request.uri().path(), request.headers());
+        let format = Format::for_request(request.uri().path(), request.headers());
         let is_watch = is_endless(request.method(), request.uri());
         let result = match PendingRequest::receive(request, &self.budget).await {
             Ok(_) if is_watch => Err(error::WATCH),

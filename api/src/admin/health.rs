@@ -46,7 +46,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
     let notice = |code: &str, message: &str| Notice { code: code.into(), message: message.into() };
     let warnings = report.warnings.iter();
     let uncovered = warnings
-        .filter(|it| it.code != WarningCode::NoMajority && problem::of_warning(it).is_none());
+        .filter(|it| it.code != WarningCode::NoMajority && problem::from_warning(it).is_none());
     let nearly_full = report.quotas.iter().filter(|(_, usage)| usage.is_nearly_full());
     (uncovered.map(|it| notice(&it.code.to_string(), &it.message)))
         .chain(report.auth_warnings.iter().map(|message| notice("auth", message)))

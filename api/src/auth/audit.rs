@@ -66,9 +66,9 @@ impl Record {
         let (action, detail) = match operation {
             MetaOperation::CreateCollection { name } => ("create_collection", named(name)),
             MetaOperation::BeginDrop { name } => ("drop_collection", named(name)),
-            MetaOperation::Auth(change) => of_auth(change),
-            MetaOperation::Change(change) => of_nodes(change, topology),
-            MetaOperation::Reshard(change) => of_groups(change, group),
+            MetaOperation::Auth(change) => describe_auth(change),
+            MetaOperation::Change(change) => describe_nodes(change, topology),
+            MetaOperation::Reshard(change) => describe_groups(change, group),
             MetaOperation::Collection(collection::CatalogChange::Create { name, settings }) => {
                 ("create_collection", json!({"name": name, "settings": settings}))
             }
@@ -100,7 +100,7 @@ fn named(name: &str) -> Value {
 }
 
 /// Returns the action and the detail of a change of the auth store.
-pub fn of_auth(change: &Change) -> (&'static str, Value) {
+pub fn describe_auth(change: &Change) -> (&'static str, Value) {
     match change {
         Change::Enable { hash, closed } => ("enable", json!({"id": hash.id(), "closed": closed})),
         Change::PutRole { name, change, replace } => {
@@ -126,7 +126,7 @@ pub fn of_auth(change: &Change) -> (&'static str, Value) {
     }
 }
 
-fn of_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static str, Value) {
+fn describe_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static str, Value) {
     match change {
         topology::TopologyChange::Set(settings) => ("set_cluster", json!({"settings": settings})),
         topology::TopologyChange::Configure { settings, placement } => {
@@ -135,7 +135,7 @@ fn of_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static
             ("set_cluster", json!({"settings": all}))
         }
         topology::TopologyChange::Register { member, .. } => ("join_node", named(&member.name)),
-        topology::TopologyChange::Shrink(node) => of_nodes(
+        topology::TopologyChange::Shrink(node) => describe_nodes(
             &topology::TopologyChange::Mark { node: *node, state: State::Draining },
             topology,
         ),
@@ -152,7 +152,7 @@ fn of_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'static
     }
 }
 
-fn of_groups(change: &Reshard, made: GroupId) -> (&'static str, Value) {
+fn describe_groups(change: &Reshard, made: GroupId) -> (&'static str, Value) {
     match change {
         Reshard::AddGroup(NewGroup { size, collection: None, .. }) => {
             ("add_group", json!({"group": made, "replicas": size}))
@@ -172,4 +172,4 @@ fn of_groups(change: &Reshard, made: GroupId) -> (&'static str, Value) {
 
 // The name in release 0.2.0.
 #[doc(hidden)]
-pub use self::of_auth as of_rights;
+pub use self::describe_auth as of_rights;

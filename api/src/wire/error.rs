@@ -88,7 +88,7 @@ pub struct DkvError<'p> {
 
 impl Format {
     /// The format of errors for a request with this path and these headers.
-    pub fn of(path: &str, request: &HeaderMap) -> Self {
+    pub fn for_request(path: &str, request: &HeaderMap) -> Self {
         let mut segments = path.split('/').skip(1);
         match (segments.next(), segments.next()) {
             (
@@ -143,7 +143,7 @@ mod tests {
             ("/command", "application/problem+json; q=0.0", Format::Text),
         ] {
             let request = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
-            assert_eq!(Format::of(path, &request), format, "{path} for {accept}");
+            assert_eq!(Format::for_request(path, &request), format, "{path} for {accept}");
         }
     }
 }

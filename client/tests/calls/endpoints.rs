@@ -59,7 +59,7 @@ async fn locate_reports_the_shard_and_group_of_a_row() {
     let version = client.put("c", "k", "v").await.unwrap().version;
     let located = client.locate("c", "k").await.unwrap();
     assert_eq!(located.row.unwrap().version, Some(version));
-    assert_eq!(located.shard, Some(api::shard::of_key("c", b"k").0));
+    assert_eq!(located.shard, Some(api::shard::for_key("c", b"k").0));
     assert_eq!((located.group, located.served_by.as_deref()), (Some(1), Some("n0")));
     let absent = client.locate("c", "other").await.unwrap();
     assert_eq!((absent.row, absent.group), (None, Some(1)));

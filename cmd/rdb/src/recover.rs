@@ -112,7 +112,7 @@ pub(crate) fn run(
         if args.is_to_stdout() { Scratch::in_temp_dir()? } else { Scratch::beside(&args.file)? };
     let survivors = args.directories.iter().map(|directory| stopped_survivor(directory));
     let remains = Remains::read(survivors.collect::<Result<_, _>>()?, &scratch.path, &Stderr)?;
-    let salvage = Salvage::of(remains, BackupId(rand::random()))?;
+    let salvage = Salvage::new(remains, BackupId(rand::random()))?;
     // The backup, or the token that a restore prints, must be the only output on stdout.
     let needs_stdout = args.bootstraps() || (args.is_to_stdout() && !args.dry_run);
     let show = if needs_stdout { output::progress } else { output::data };

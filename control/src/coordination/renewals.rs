@@ -46,7 +46,7 @@ struct Window {
 impl Renewals {
     /// Returns when a renewal in this ordered collection should be proposed.
     pub(super) async fn gather(&self, collection: &str, timeout: Duration) {
-        let shard = shard::of_key(collection, b"");
+        let shard = shard::for_key(collection, b"");
         let now = Instant::now();
         let wait = self.0.lock().entry(shard).or_insert_with(|| Window::new(now)).join(now);
         if let Some((end, full)) = wait.filter(|_| timeout >= TIMEOUT_MIN) {

@@ -58,7 +58,7 @@ pub struct RecoveredGroup {
 
 impl Salvage {
     /// Chooses the source of each shard, for a backup with this `id`.
-    pub fn of(remains: Remains, id: BackupId) -> Result<Self, RecoveryError> {
+    pub fn new(remains: Remains, id: BackupId) -> Result<Self, RecoveryError> {
         let meta = remains.groups.get(&GroupId::META).and_then(|replica| replica.store.meta());
         let meta = meta.map(|meta| meta.borrow().clone()).filter(|meta| meta.cluster().is_some());
         let meta = meta.ok_or(RecoveryError::NoMetaGroup)?;

@@ -58,7 +58,7 @@ impl CursorFormat {
             return if self.is_ordered() { Ok(Positions::uniform(shards, revision)) } else { gone };
         }
         let (identity, positions) = unpack(cursor).ok_or(RequestError::BadCursor)?;
-        match (self, positions.of(shards)) {
+        match (self, positions.subset(shards)) {
             (Self::Hashed(own), positions) if own == identity => {
                 (positions.shards() == shards).then_some(positions).ok_or(RequestError::BadCursor)
             }

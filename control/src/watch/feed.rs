@@ -105,7 +105,7 @@ pub(super) fn subscribe(
     }));
 
     let mut state = feed.lock();
-    if state.positions.of(shards).highest() > Some(position) {
+    if state.positions.subset(shards).highest() > Some(position) {
         return None;
     }
     let new = shards - state.positions.shards();
@@ -271,7 +271,7 @@ impl Feed {
     fn release(&mut self, shards: ShardSet) {
         if !shards.is_empty() {
             self.subscribers.detach_from(shards, &self.positions);
-            self.positions = self.positions.of(ShardSet::ALL - shards);
+            self.positions = self.positions.subset(ShardSet::ALL - shards);
         }
     }
 }

@@ -95,7 +95,7 @@ impl Lane {
                 Poll::Ready(Ok(delivery.events))
             }
             &mut EventSource::Unread { pause } => {
-                self.source = self.start_read(subject, positions.of(self.shards), pause);
+                self.source = self.start_read(subject, positions.subset(self.shards), pause);
                 self.poll_advance(cx, subject, positions)
             }
             EventSource::Reading(task) => {
@@ -174,7 +174,7 @@ impl Lane {
             }
         };
         // A hashed watch opens without this check if one of its groups is slow.
-        if !more && positions.of(served).highest() > Some(position) {
+        if !more && positions.subset(served).highest() > Some(position) {
             let future = QueryError::FutureRevision { current: position };
             return if is_stale { Ok(Vec::new()) } else { Err(future) };
         }
@@ -185,7 +185,7 @@ impl Lane {
         if is_whole
             && !more
             && let Some(subscription) =
-                feed::subscribe(subject, self.gid, positions.of(self.shards), position)
+                feed::subscribe(subject, self.gid, positions.subset(self.shards), position)
         {
             self.source = EventSource::Feed(subscription);
             self.stale_reads = 0;

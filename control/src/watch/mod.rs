@@ -200,7 +200,7 @@ impl Control {
 fn check_reached(positions: &Positions, replies: &[Reply]) -> Result<(), RequestError> {
     for reply in replies {
         if let ReadOutput::Changes { position: current, .. } = reply.found
-            && positions.of(reply.served).highest() > Some(current)
+            && positions.subset(reply.served).highest() > Some(current)
         {
             return Err(RequestError::FutureRevision { current });
         }

@@ -80,7 +80,7 @@ impl Subscribers {
         let events = std::mem::take(&mut subscriber.events);
         match &subscriber.detached_at {
             Some(positions) => (events, positions.clone(), false),
-            None => (events, feed.of(subscriber.joined.shards()), true),
+            None => (events, feed.subset(subscriber.joined.shards()), true),
         }
     }
 
@@ -161,7 +161,7 @@ impl Subscribers {
         else {
             return;
         };
-        subscriber.detached_at = Some(feed.of(subscriber.joined.shards()));
+        subscriber.detached_at = Some(feed.subset(subscriber.joined.shards()));
         subscriber.waker.wake_by_ref();
         self.index.remove(id, &subscriber.range);
     }

@@ -18,12 +18,12 @@ pub struct Expiry {
 
 impl Expiry {
     /// Reads the expiry time from a certificate.
-    pub fn of(certificate: &CertificateDer<'_>) -> Result<Self, Unreadable> {
-        Self::of_chain(certificate, &[])
+    pub fn from_certificate(certificate: &CertificateDer<'_>) -> Result<Self, Unreadable> {
+        Self::from_chain(certificate, &[])
     }
 
     /// Returns the earliest expiry of `leaf` and of the CAs above it. Other `cas` do not count.
-    pub fn of_chain(
+    pub fn from_chain(
         leaf: &CertificateDer<'_>,
         cas: &[CertificateDer<'_>],
     ) -> Result<Self, Unreadable> {
@@ -75,7 +75,7 @@ mod tests {
     fn the_last_second_is_valid_and_the_next_is_not() {
         let certificate =
             Leaf { valid: Valid::Until(2030), ..Leaf::localhost() }.self_signed().cert;
-        let expiry = Expiry::of(certificate.der()).unwrap();
+        let expiry = Expiry::from_certificate(certificate.der()).unwrap();
         assert_eq!(expiry.unix_seconds(), 1_893_456_000);
         assert_eq!(expiry.to_string(), "Jan  1 00:00:00 2030 +00:00");
         let last = SystemTime::UNIX_EPOCH + Duration::from_secs(1_893_456_000);
@@ -110,13 +110,13 @@ mod tests {
             (vec![team(2040)], 2040, true),
             (vec![team(2050), root(2020), root(2060)], 2040, false),
         ] {
-            let expiry = Expiry::of_chain(&leaf, &cas).unwrap();
+            let expiry = Expiry::from_chain(&leaf, &cas).unwrap();
             assert_eq!((expiry.time.to_datetime().year(), expiry.is_of_ca), (year, is_of_ca));
         }
     }
 
     #[test]
     fn reading_the_expiry_of_a_malformed_certificate_fails() {
-        assert!(Expiry::of(&CertificateDer::from(vec![0; 8])).is_err());
+        assert!(Expiry::from_certificate(&CertificateDer::from(vec![0; 8])).is_err());
     }
 }

@@ -97,7 +97,7 @@ fn chain_expiry(
 ) -> Result<Expiry, CertificateError> {
     let (leaf, intermediates) =
         chain.split_first().expect("a file without certificates is rejected");
-    Expiry::of_chain(leaf, &[intermediates, trusted].concat())
+    Expiry::from_chain(leaf, &[intermediates, trusted].concat())
         .map_err(|error| CertificateError(format!("{}: {error}", path.display())))
 }
 

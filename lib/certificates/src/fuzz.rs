@@ -21,7 +21,7 @@ fn fuzz_certificates() {
     Target::new("certificates", seeds).memory(|bytes| 32 * bytes + 16_384).run(|input| {
         let read = |bytes: &[u8]| {
             let certificate = CertificateDer::from(bytes);
-            let expiry = Expiry::of(&certificate).map_err(SubjectError::from)?;
+            let expiry = Expiry::from_certificate(&certificate).map_err(SubjectError::from)?;
             Ok::<_, SubjectError>((subject(&certificate)?, expiry))
         };
         match input.decode(read) {

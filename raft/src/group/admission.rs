@@ -55,7 +55,7 @@ impl Shared {
         if self.gid != GroupId::META && !budget.is_ample() {
             let decoded = decode(commands.iter().cloned());
             let key_costs =
-                decoded.iter().map(|(place, command)| (*place, cost::of_keys(&command.action)));
+                decoded.iter().map(|(place, command)| (*place, cost::keys_cost(&command.action)));
             let mut key_bytes: BTreeMap<_, _> = key_costs.collect();
 
             let estimates = self.estimate(decoded, budget.left_bytes()).await;
@@ -174,7 +174,7 @@ impl Group {
             for (_, command) in decode(commands_of(entry).into_iter()) {
                 let history_bytes = unapplied.record(&state, entry.log_id.index, &command);
                 writes_by_entry.entry(place).or_default().push(history_bytes);
-                total.key_bytes += cost::of_keys(&command.action);
+                total.key_bytes += cost::keys_cost(&command.action);
                 commands.push((place, command));
             }
         }
@@ -190,7 +190,7 @@ impl Group {
         // all the same, or the entry would block the group.
         let rest_max = self.shared.space.metrics().reserve_bytes / 4;
         for costs in writes_by_entry.values() {
-            total.added_bytes += cost::of_entry(costs, rest_max);
+            total.added_bytes += cost::entry_cost(costs, rest_max);
         }
         total
     }

@@ -174,7 +174,7 @@ impl Cluster {
             let reachable = voters.iter().copied().filter(|id| self.is_reachable(*id));
             let mut distances: Vec<_> = reachable.map(to).collect();
             distances.sort_unstable();
-            distances.get(majority::of(voters.len()) - 1).copied()
+            distances.get(majority::size(voters.len()) - 1).copied()
         };
         let view = self.view();
         let distances = view.voters(group).iter().filter_map(to_majority).chain(leader.map(to));

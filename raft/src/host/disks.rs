@@ -199,7 +199,7 @@ impl Disks {
             let counted = set.iter().filter(|id| !is_any_low || is_there(id));
             let mut sizes: Vec<_> = counted.map(|id| bytes(disk(id))).collect();
             sizes.sort_unstable_by(|one, other| other.cmp(one));
-            sizes.get(majority::of(set.len()) - 1).copied().unwrap_or(0)
+            sizes.get(majority::size(set.len()) - 1).copied().unwrap_or(0)
         });
         of_sets.min().unwrap_or_else(|| bytes(own))
     }

@@ -264,7 +264,7 @@ pub(super) fn wrong_cluster_error(
     }
 
     let (cluster, names) =
-        others.into_iter().find(|(_, names)| names.len() >= majority::of(expected))?;
+        others.into_iter().find(|(_, names)| names.len() >= majority::size(expected))?;
     Some(format!(
         "this data directory belongs to cluster {own}, but {} belong to cluster {}; use the \
          correct directory, or keep this one elsewhere and start on an empty one. If those nodes \

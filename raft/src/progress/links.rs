@@ -68,7 +68,7 @@ impl Links {
         let of_set = |set: &BTreeSet<NodeId>| {
             let mut times: Vec<_> = set.iter().map(|id| self.blocked(*id)).collect();
             times.sort_unstable();
-            times.get(majority::of(set.len()) - 1).copied()
+            times.get(majority::size(set.len()) - 1).copied()
         };
         voters.iter().filter_map(of_set).max().unwrap_or_default()
     }

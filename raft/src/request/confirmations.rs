@@ -72,7 +72,7 @@ impl Confirmations {
         if InjectedBug::LearnerCounted.is_active() {
             let others = membership.nodes().filter(|(id, _)| **id != self.cluster.me);
             let responses: FuturesUnordered<_> = others.map(|(id, _)| call(*id)).collect();
-            let needed = majority::of(membership.voter_ids().count()) - 1;
+            let needed = majority::size(membership.voter_ids().count()) - 1;
             let agreed = responses.filter(|agrees| ready(*agrees)).take(needed).count().await;
             return (agreed == needed).then_some(mine.leader_id);
         }

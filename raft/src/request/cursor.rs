@@ -33,7 +33,7 @@ pub struct Place {
 
 /// Encodes the cursor that continues the scan of `range` after the row `last`.
 pub fn write(collection: CollectionId, range: &Range, last: &Row) -> String {
-    let Position { mut value, key } = Position::of(range, last);
+    let Position { mut value, key } = Position::for_row(range, last);
     let mut encoded = BytesMut::new();
     encoded.put_u8(VERSION);
     encoded.put_u64(scan_hash(collection, range));

@@ -325,7 +325,7 @@ fn merge(parts: Vec<ScanPart>, collection: CollectionId, scan: &Scan) -> Page {
 }
 
 fn order(range: &Range, row: &Row) -> (Bytes, Bytes) {
-    let position = Position::of(range, row);
+    let position = Position::for_row(range, row);
     (position.value, position.key)
 }
 

@@ -119,7 +119,7 @@ impl Health {
             status: Ok(peer.status),
             diagnostics: peer.diagnostics,
         });
-        let mut report = Report::of(others.chain([own]).collect());
+        let mut report = Report::from_responses(others.chain([own]).collect());
         let problems = health::problems(&report);
         report.endpoints.clear();
         Self {

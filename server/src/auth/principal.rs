@@ -243,7 +243,7 @@ impl Principal {
             OutsideId::Dated { id, sent_at_ms } => (id, Some(sent_at_ms)),
             OutsideId::Renamed { .. } => return given,
         };
-        let id = || former.of_principal(&self.names.principal);
+        let id = || former.for_principal(&self.names.principal);
         match (self.kind, sent_at_ms) {
             (PrincipalKind::Anonymous, _) => given,
             (PrincipalKind::Certificate { is_new: true }, _) => {

@@ -79,7 +79,7 @@ impl GrpcEndpoint {
             && !error.retryable
         {
             let error = error.unknown_if(is_repeat && !request.method().is_safe());
-            return error.reply(Format::of(request.uri().path(), headers)).into_response();
+            return error.reply(Format::for_request(request.uri().path(), headers)).into_response();
         }
         let trace = Trace::begin(&state.activity, "grpc");
         let guard = match self.admit(&state, &context, headers, &trace).await {

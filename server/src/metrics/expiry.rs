@@ -77,7 +77,7 @@ mod tests {
         for year in [2030, 2031] {
             let leaf = Leaf { valid: Valid::Until(year), ..Leaf::localhost() };
             let certificate = leaf.self_signed().cert;
-            let expiry = Expiry::of(certificate.der()).unwrap();
+            let expiry = Expiry::from_certificate(certificate.der()).unwrap();
             expiries.record(Role::Https, expiry);
             assert_eq!(expiries.read(), BTreeMap::from([(Role::Https, expiry)]));
         }

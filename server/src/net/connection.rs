@@ -172,7 +172,7 @@ impl ListenerContext {
         caller.tls = caller.is_proxy.then(|| Arc::clone(tls));
         if caller.is_proxy
             && let Some([leaf, cas @ ..]) = session.peer_certificates()
-            && let Ok(expiry) = Expiry::of_chain(leaf, cas)
+            && let Ok(expiry) = Expiry::from_chain(leaf, cas)
         {
             self.routes.state.expiries.record(Role::Proxy, expiry);
         }

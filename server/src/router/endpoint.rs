@@ -145,7 +145,7 @@ impl Endpoint {
         if error.retryable && self.options.is_event_source.is_some_and(|matches| matches(head)) {
             return retry_reply(error, head);
         }
-        let mut reply = error.reply(Format::of(head.uri.path(), &head.headers));
+        let mut reply = error.reply(Format::for_request(head.uri.path(), &head.headers));
         if reply.status == StatusCode::METHOD_NOT_ALLOWED {
             reply.headers.insert(ALLOW, self.allow.clone());
         }

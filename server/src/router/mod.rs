@@ -129,5 +129,5 @@ async fn unknown_path(context: RequestContext, request: Request) -> Response {
 }
 
 fn reject(error: &HttpError, request: &Request) -> Response {
-    error.reply(Format::of(request.uri().path(), request.headers())).into_response()
+    error.reply(Format::for_request(request.uri().path(), request.headers())).into_response()
 }

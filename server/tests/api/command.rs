@@ -180,7 +180,7 @@ async fn rows_have_keys_and_versions() {
     assert_eq!(response.header("rdb-group"), Some("1"));
     assert_eq!(response.header("rdb-leader"), Some("rdb_replica_3"));
     let shard: u16 = response.header("rdb-shard").unwrap().parse().unwrap();
-    assert_eq!(shard, api::shard::of_key("c", b"k").0);
+    assert_eq!(shard, api::shard::for_key("c", b"k").0);
     let key = json!({ "collection": "c", "key": "k" });
     let response = send(&node, "get", key.clone()).await;
     assert_eq!((response.json(), response.header("rdb-version")), (row.clone(), Some("1")));

@@ -84,14 +84,14 @@ pub fn needs_estimate(action: &Action) -> bool {
 
 /// Returns the space that one entry takes, from the `costs` of its commands. Its work is bounded,
 /// so only the first of many large commands run. All but the largest count for at most `rest_max`.
-pub fn of_entry(costs: &[u64], rest_max: u64) -> u64 {
+pub fn entry_cost(costs: &[u64], rest_max: u64) -> u64 {
     let largest = costs.iter().copied().max().unwrap_or(0);
     costs.iter().sum::<u64>().min(largest + rest_max.min(VALUE_COST * WORK_MAX))
 }
 
 /// Returns the space that the action's keys take in the system rows, and that the end of their
 /// leases will take.
-pub fn of_keys(action: &Action) -> u64 {
+pub fn keys_cost(action: &Action) -> u64 {
     match action {
         Action::Write { operation, lifetime, ordered } if operation.grows_state() => {
             key_cost(operation.key().len(), operation.size(), *lifetime, *ordered)

@@ -91,7 +91,7 @@ pub struct ScanPart {
 
 impl Position {
     /// Returns the position of a row in a scan of `range`.
-    pub fn of(range: &Range, row: &service::Row) -> Self {
+    pub fn for_row(range: &Range, row: &service::Row) -> Self {
         let value = match range {
             Range::Values(_) => row.value.clone(),
             Range::Keys(_) | Range::Value(_) => Bytes::new(),

@@ -110,7 +110,7 @@ pub(super) fn replace(
 ) -> Result<(Environment, Arc<Tables>), Fault> {
     // The file was verified when it was prepared.
     let staged = Environment::open_checked(prepared.workdir.path(), &environment_options(options))?;
-    let environment = Replacement::of(staged, folder.path()).install()?;
+    let environment = Replacement::new(staged, folder.path()).install()?;
     let tables = Tables::create(&environment)?;
     Ok((environment, tables))
 }

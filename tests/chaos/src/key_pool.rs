@@ -100,7 +100,7 @@ impl KeyPool {
     /// The shards of the rows in use.
     pub fn shards(&self) -> ShardSet {
         let shared = self.shared.lock();
-        shared.rows.iter().map(|row| shard::of_key(COLLECTION, row.key.as_bytes())).collect()
+        shared.rows.iter().map(|row| shard::for_key(COLLECTION, row.key.as_bytes())).collect()
     }
 
     /// The keys of all rows ever used.

@@ -49,7 +49,7 @@ impl<'a> ScanChecker<'a> {
     pub async fn write(testbed: &'a Testbed, rng: SmallRng) -> Result<Self, String> {
         let mut by_shard = BTreeMap::new();
         for key in (0..u32::MAX).map(|n| n.to_string()) {
-            by_shard.insert(shard::of_key(COLLECTION, key.as_bytes()), key);
+            by_shard.insert(shard::for_key(COLLECTION, key.as_bytes()), key);
             if by_shard.len() == usize::from(SHARDS) {
                 break;
             }

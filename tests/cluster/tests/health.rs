@@ -196,7 +196,7 @@ async fn etcd_health_depends_only_on_the_group_of_its_store() {
     holder.start_ready(WAIT_MAX).await;
     fixture
         .cluster
-        .rdbctl_eventually(&format!("shard move {} --to 2", api::shard::of_key("etcd", b"").0))
+        .rdbctl_eventually(&format!("shard move {} --to 2", api::shard::for_key("etcd", b"").0))
         .await;
     holder.kill();
     fixture.assert_signals(observer, "The group of the etcd store is down").await;

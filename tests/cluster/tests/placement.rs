@@ -53,7 +53,7 @@ async fn write_to_every_shard(cluster: &Cluster) {
     let mut candidates = (0_u32..).map(|number| number.to_string());
     while keys.len() < ShardSet::ALL.len() {
         let key = candidates.next().unwrap();
-        keys.insert(api::shard::of_key("shards", key.as_bytes()), key);
+        keys.insert(api::shard::for_key("shards", key.as_bytes()), key);
     }
     let client = &cluster.library();
     let put = |key: String| async move {

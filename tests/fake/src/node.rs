@@ -446,5 +446,5 @@ fn in_range(range: &Range, row: &Row) -> bool {
 
 fn route(collection: &str, key: &[u8]) -> Route {
     let leader = Some("rdb_replica_3".to_owned());
-    Route { shard: api::shard::of_key(collection, key), group: GroupId(1), leader }
+    Route { shard: api::shard::for_key(collection, key), group: GroupId(1), leader }
 }

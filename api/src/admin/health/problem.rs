@@ -62,7 +62,7 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     for group in &report.groups {
         leadership(group, report, &mut problems);
     }
-    problems.extend(report.warnings.iter().filter_map(of_warning));
+    problems.extend(report.warnings.iter().filter_map(from_warning));
     problems.extend(report.hashed_etcd_stores.iter().map(|name| hashed_etcd_store(name)));
     etcd_ports(report, &mut problems);
     problems.extend(stalls::problems(report));
@@ -129,7 +129,7 @@ pub fn backup_problems(backups: &Backups) -> Vec<ClusterProblem> {
 
 /// Converts a node's warning into a problem, if it is one. A rolling upgrade is not a problem, and
 /// a lost majority is determined from all responses together instead.
-pub(super) fn of_warning(warning: &Warning) -> Option<ClusterProblem> {
+pub(super) fn from_warning(warning: &Warning) -> Option<ClusterProblem> {
     let hint = match warning.code {
         WarningCode::NoSpare | WarningCode::SingleVoter => ADD_A_NODE,
         WarningCode::NoGroups => ADD_A_GROUP,
@@ -172,7 +172,7 @@ fn leadership(group: &GroupHealth, report: &Report, problems: &mut Vec<ClusterPr
     let gid = group.gid;
     let (up, of) = group.voters_up();
     match (&group.leader, group.spare) {
-        (_, None) if up >= majority::of(of) => problems.push(ClusterProblem::new(
+        (_, None) if up >= majority::size(of) => problems.push(ClusterProblem::new(
             format!("group {gid} has no majority: {up} of {of} replicas are up, but partitioned"),
             CHECK_THE_NETWORK,
         )),
@@ -185,7 +185,7 @@ fn leadership(group: &GroupHealth, report: &Report, problems: &mut Vec<ClusterPr
             format!("group {gid} has no leader, though {up} of {of} replicas are up"),
             "an election takes about a second; if this persists, check the nodes' logs",
         )),
-        (Some(_), Some(0)) if up > majority::of(of) => problems.push(ClusterProblem::new(
+        (Some(_), Some(0)) if up > majority::size(of) => problems.push(ClusterProblem::new(
             format!("group {gid} is partitioned, and one more failure may cost it its majority"),
             CHECK_THE_NETWORK,
         )),

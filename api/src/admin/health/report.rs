@@ -211,15 +211,15 @@ pub struct ReplicaHealth {
 impl Report {
     /// Merges the responses. The report covers only the cluster that most responses belong to.
     /// Removed nodes and nodes of other clusters appear only in the list of endpoints.
-    pub fn of(responses: Vec<EndpointResponse>) -> Self {
-        let mut report = Self::of_statuses(&responses);
+    pub fn from_responses(responses: Vec<EndpointResponse>) -> Self {
+        let mut report = Self::from_statuses(&responses);
         report.add_stalls(&responses);
         report.add_placement(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
     }
 
-    fn of_statuses(seen: &[EndpointResponse]) -> Self {
+    fn from_statuses(seen: &[EndpointResponse]) -> Self {
         let cluster_id = cluster_of_most(seen);
         let ours =
             |status: &&Status| status.cluster_id.is_empty() || status.cluster_id == cluster_id;
@@ -434,7 +434,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
 
 /// Returns how many more voters may fail, or `None` if the group has no majority.
 pub(super) fn spare_voters(group: &GroupHealth, nodes: &[NodeHealth]) -> Option<usize> {
-    connected_voters(group, nodes).checked_sub(crate::majority::of(group.voters().count()))
+    connected_voters(group, nodes).checked_sub(crate::majority::size(group.voters().count()))
 }
 
 /// Returns the most live voters that any one of them reaches, including itself. In a partition, all

@@ -67,7 +67,7 @@ impl Fixture {
     }
 
     fn report(&self) -> Report {
-        Report::of(vec![self.response(0)])
+        Report::from_responses(vec![self.response(0)])
     }
 
     /// The names of the zones that cannot be lost.
@@ -134,7 +134,7 @@ fn a_zone_is_at_risk_if_the_other_two_cannot_reach_each_other() {
         view.overview.nodes[to].reachable = false;
         view.response(from)
     };
-    let report = Report::of(vec![cut_off(1, 2), cut_off(2, 1), cluster.response(0)]);
+    let report = Report::from_responses(vec![cut_off(1, 2), cut_off(2, 1), cluster.response(0)]);
     let survives = Vec::from_iter(report.zones.iter().map(|zone| zone.survives_loss));
     assert_eq!(survives, [false, true, true]);
 }
@@ -166,7 +166,11 @@ fn the_leaders_membership_overrides_a_followers() {
     let mut follower = leader.clone();
     leader.diagnostics.voters.insert(1, vec![ids([0, 1, 4])]);
     follower.diagnostics.voters.insert(1, vec![ids([0, 2, 4])]);
-    let report = Report::of(vec![follower.response(2), leader.response(0), follower.response(4)]);
+    let report = Report::from_responses(vec![
+        follower.response(2),
+        leader.response(0),
+        follower.response(4),
+    ]);
     assert_eq!(report.zones[0].groups_at_risk, [1]);
 }
 

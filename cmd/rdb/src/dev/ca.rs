@@ -111,7 +111,7 @@ fn root() -> Result<CertificateParams, rcgen::Error> {
 fn is_valid(directory: &Path, name: &str, days: u32) -> bool {
     let certificate = CertificateDer::from_pem_file(directory.join(format!("{name}.crt")));
     let Ok(certificate) = certificate else { return false };
-    let Ok(expiry) = Expiry::of(&certificate) else { return false };
+    let Ok(expiry) = Expiry::from_certificate(&certificate) else { return false };
     directory.join(format!("{name}.key")).exists()
         && !expiry.has_passed(SystemTime::now() + DAY * days)
 }

@@ -85,7 +85,7 @@ pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
         status.groups.iter().all(|group| group.leader.is_some() || !groups.contains(&group.gid))
     };
     let ready = statuses.iter().filter(|status| status.ready).count();
-    let serving = leaderless.is_empty() && ready >= api::majority::of(responses.len());
+    let serving = leaderless.is_empty() && ready >= api::majority::size(responses.len());
     let good =
         |status: &Option<Status>| status.as_ref().is_some_and(|s| s.ready && knows_leaders(s));
     let all_ready =

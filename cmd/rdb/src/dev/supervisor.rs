@@ -207,7 +207,7 @@ impl Supervisor {
     ) -> Result<(), Failure> {
         let alive = running.iter().filter(|runs| **runs).count();
         let all = running.len();
-        let reason = if alive < api::majority::of(all) {
+        let reason = if alive < api::majority::size(all) {
             format!("only {alive} of {all} nodes are still running, but a majority is needed")
         } else if alive < all && readiness.no_cluster {
             format!("only {alive} of {all} nodes are still running, but bootstrapping needs all")

@@ -105,7 +105,7 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             MetaOperation::Change(change) => topology::describe(&change),
             MetaOperation::Reshard(reshard) => sharding::decision(&reshard),
             MetaOperation::Auth(change) => {
-                let (action, detail) = api::auth::audit::of_auth(&change);
+                let (action, detail) = api::auth::audit::describe_auth(&change);
                 format!("auth: {action} {detail}")
             }
             MetaOperation::Restore(Restore::Begin(id)) => format!("begin restoring backup {id}"),

@@ -62,7 +62,7 @@ fn every_command_takes_and_prints_a_binary_key() {
     assert_eq!(json("list c")["items"][0]["key"], "a/8=");
     assert_eq!(text(r"append c k\xff \x00\xfe"), "KEY    VERSION\nk\\xff  2\n");
     let place = json(r"inspect-key c k\xff --replicas");
-    assert_eq!(place["shard"], api::shard::of_key("c", b"k\xff").0);
+    assert_eq!(place["shard"], api::shard::for_key("c", b"k\xff").0);
     assert_eq!(place["replicas"][0]["bytes"], 2);
     text(r"cas c k\xff 1 --expect \x00\xfe");
     assert_eq!(text(r"incr c k\xff"), "2\n");

@@ -25,11 +25,11 @@ impl Replacement {
     /// directories must be on one file system. The name `staging` cannot be opened again until the
     /// new environment is closed.
     pub fn open(staging: &Path, target: &Path, options: &Options) -> Result<Self, Fault> {
-        Ok(Self::of(Environment::open(staging, options)?, target))
+        Ok(Self::new(Environment::open(staging, options)?, target))
     }
 
     /// Like [`Self::open`], for an environment that is already open in its staging directory.
-    pub fn of(staged: Environment, target: &Path) -> Self {
+    pub fn new(staged: Environment, target: &Path) -> Self {
         let environment = Environment { heed: staged.heed, path: target.to_owned() };
         Self { environment, staging: staged.path }
     }

@@ -31,7 +31,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     of_quotas(&mut page, &diagnostics);
     of_backups(&mut page, &diagnostics);
-    of_auth(&mut page, state);
+    describe_auth(&mut page, state);
     of_connections(&mut page, &state.counters);
     of_certificates(&mut page, state);
     of_cluster(&mut page, &status);
@@ -142,7 +142,7 @@ fn of_memory(page: &mut Exposition, memory: &NodeMemory) {
     }
 }
 
-fn of_auth(page: &mut Exposition, state: &ServerState) {
+fn describe_auth(page: &mut Exposition, state: &ServerState) {
     let AuthStatus { enabled, open, may_be_old } = state.auth_status();
     page.family(&metric::AUTH_ENABLED).sample(&[], u8::from(enabled));
     page.family(&metric::AUTH_OPEN).sample(&[], u8::from(open));
@@ -205,7 +205,7 @@ fn of_cluster(page: &mut Exposition, status: &Status) {
 /// Assesses the zones like `/v1/health`, but from this node's view alone.
 fn of_zones(page: &mut Exposition, status: Status, diagnostics: Diagnostics) {
     let own = EndpointResponse { endpoint: String::new(), status: Ok(status), diagnostics };
-    let report = Report::of(vec![own]);
+    let report = Report::from_responses(vec![own]);
     page.optional(&metric::DATA_ZONES, (!report.zones.is_empty()).then(|| report.data_zones()));
     let mut at_risk = page.family(&metric::ZONE_GROUPS_AT_RISK);
     for zone in &report.zones {

@@ -245,7 +245,7 @@ impl Harness {
             if !part.more {
                 return rows;
             }
-            after = rows.last().map(|row| Position::of(range, row));
+            after = rows.last().map(|row| Position::for_row(range, row));
         }
     }
 

@@ -140,7 +140,7 @@ fn a_scan_goes_on_behind_a_row_that_is_gone() {
     for range in [all(), Range::Keys(Bounds::default())] {
         let mut gone = rows[2].clone();
         gone.key = vec![2, 9].into();
-        let after = Position::of(&range, &gone);
+        let after = Position::for_row(&range, &gone);
         let part = harness.scan(1, &range, Some(&after), 10).unwrap();
         assert_eq!(part.rows, rows[3..]);
     }

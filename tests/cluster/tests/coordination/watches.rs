@@ -66,7 +66,7 @@ async fn watches_see_every_change_once_across_a_shard_move_and_killed_nodes() {
 
     let keys = [("ordered", ""), ("hashed", "k0"), ("hashed", "k1")];
     for (round, (collection, key)) in (1..).zip(keys) {
-        let shard = api::shard::of_key(collection, key.as_bytes()).0;
+        let shard = api::shard::for_key(collection, key.as_bytes()).0;
         let map: Map = client.map(None).await.unwrap();
         let to = 3 - map.shards[usize::from(shard)].unwrap();
         let command = format!("rdbctl shard move {shard} --to {to}");

@@ -19,7 +19,7 @@ async fn a_watch_misses_nothing_in_a_shard_move_and_is_unavailable_without_a_quo
         streams.push(stream);
     }
 
-    let shard = api::shard::of_key(DEFAULT_STORE, b"").0;
+    let shard = api::shard::for_key(DEFAULT_STORE, b"").0;
     let to = 3 - cluster.library().map(None).await.unwrap().shards[usize::from(shard)].unwrap();
     let (command, moved) =
         (format!("rdbctl shard move {shard} --to {to}"), std::cell::Cell::new(false));

@@ -18,7 +18,7 @@ async fn nodes_of_0_3_and_of_this_build_serve_as_one_cluster() {
         for (method, path, body) in coordination_requests() {
             ok(cluster, method, &path, body).await;
         }
-        let with_ttl = ShardSet::from_iter([api::shard::of_key("kept-90", b"ttl")]);
+        let with_ttl = ShardSet::from_iter([api::shard::for_key("kept-90", b"ttl")]);
         let shards = with_ttl | api::collection::Layout::Ordered.shards("jobs");
         for (to, node) in [(1, cluster.node(4)), (2, cluster.node(0))] {
             cluster.run_admin_op(AdminOp::Pin { shards, to }).await;

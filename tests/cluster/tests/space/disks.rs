@@ -117,7 +117,7 @@ async fn deletes_and_a_drop_free_the_disks_of_three_nodes() {
 async fn deletes_in_a_state_that_cannot_shrink_let_the_writes_of_other_groups_resume() {
     let cluster = Cluster::start_with(small_reserve().nodes(1)).await;
     for (name, gid) in [("rows", 1), ("other", 2)] {
-        let shard = api::shard::of_key(name, b"").0;
+        let shard = api::shard::for_key(name, b"").0;
         cluster.shell(&format!("rdbctl shard move {shard} --to {gid}")).ok();
         cluster.shell(&format!("rdbctl collections create {name} --ordered")).ok();
     }

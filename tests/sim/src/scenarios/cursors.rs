@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::collection::History;
 use api::row::KeyRange;
 use api::service::{Collections, RequestError, Watch, WatchRequest};
-use api::shard::of_key;
+use api::shard::for_key;
 use api::{Condition, GroupId};
 use futures::TryStreamExt;
 use oracle::coordination::protocol::{Message, Response};
@@ -91,7 +91,7 @@ fn watch_in_a_busy_group(scene: &mut Scene<'_, '_>) -> Checked<(String, String, 
     let (meta, key) = (scene.meta(), moving_rows(WATCHED, "row", 1).concat());
     let busy = meta.owner(shard()).ok_or("the shard has no group")?;
     let stays = |row: &String| {
-        let its = of_key(WATCHED, row.as_bytes());
+        let its = for_key(WATCHED, row.as_bytes());
         its != shard() && meta.owner(its) == Some(busy)
     };
     let other = (0..u16::MAX).map(|n| format!("busy-{n}")).find(stays).ok_or("no row stays")?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::cluster::AdminOp;
-use api::shard::of_key;
+use api::shard::for_key;
 use api::{GroupId, ShardId, ShardSet};
 use state::MetaState;
 use state::data::moves::Stage;
@@ -50,13 +50,13 @@ pub struct Trip {
 
 /// The shard of the scenario's row.
 pub fn shard() -> ShardId {
-    of_key(COLLECTION, ROW.as_bytes())
+    for_key(COLLECTION, ROW.as_bytes())
 }
 
 /// Returns `count` keys of a collection that are in [`shard`].
 pub fn moving_rows(collection: &str, prefix: &str, count: usize) -> Vec<String> {
     let (rows, shard) = ((0_u64..).map(|n| format!("{prefix}-{n}")), shard());
-    rows.filter(|row| of_key(collection, row.as_bytes()) == shard).take(count).collect()
+    rows.filter(|row| for_key(collection, row.as_bytes()) == shard).take(count).collect()
 }
 
 /// Returns a key in [`shard`] for a probe.
@@ -74,7 +74,7 @@ impl Scene<'_, '_> {
     pub fn staying_row(&self, gid: GroupId) -> Checked<String> {
         let shards = self.meta().owned_by(gid) - ShardSet::from_iter([shard()]);
         let mut rows = (0..u16::MAX).map(|n| format!("probe-{n}"));
-        let found = rows.find(|row| shards.contains(of_key(COLLECTION, row.as_bytes())));
+        let found = rows.find(|row| shards.contains(for_key(COLLECTION, row.as_bytes())));
         Ok(found.ok_or("a group has no shards")?)
     }
 
@@ -86,7 +86,7 @@ impl Scene<'_, '_> {
 
     /// Pins all shards in place except those that the load uses, so that rebalancing is fast.
     pub fn pin_unused(&mut self) -> Checked<ShardSet> {
-        let used = load_rows().iter().map(|row| of_key(COLLECTION, row.as_bytes())).collect();
+        let used = load_rows().iter().map(|row| for_key(COLLECTION, row.as_bytes())).collect();
         for (gid, owned) in self.meta().owners() {
             self.administer(AdminOp::Pin { shards: owned - used, to: gid.0 })?;
         }

@@ -61,5 +61,5 @@ fn report(testbed: &Testbed<'_>) -> Report {
             diagnostics: node.diagnostics()?,
         })
     });
-    Report::of(responses.collect())
+    Report::from_responses(responses.collect())
 }

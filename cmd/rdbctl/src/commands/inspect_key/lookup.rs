@@ -42,8 +42,10 @@ impl Lookup {
         let collections = client.collections().await?;
         let shard = match collections.iter().find(|listed| listed.name == collection) {
             None => return Ok(lookup),
-            Some(listed) if listed.layout == Layout::Ordered => api::shard::of_key(collection, b""),
-            Some(_) => api::shard::of_key(collection, key),
+            Some(listed) if listed.layout == Layout::Ordered => {
+                api::shard::for_key(collection, b"")
+            }
+            Some(_) => api::shard::for_key(collection, key),
         };
         // The caller may lack the permission to read the map.
         let map = client.map(None).await.unwrap_or_default();

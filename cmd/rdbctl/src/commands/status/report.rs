@@ -20,7 +20,7 @@ pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
             status: status.map_err(|error| error_reason(&error)),
             diagnostics,
         });
-    Report::of(responses.collect())
+    Report::from_responses(responses.collect())
 }
 
 /// Merges the endpoints' responses, and fetches the statuses of the other nodes through them.

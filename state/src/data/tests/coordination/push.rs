@@ -91,7 +91,7 @@ fn the_largest_push_runs_and_costs_as_much_space_as_its_puts() {
     let [of_puts, of_push] = [txn(puts), pushed.clone()].map(|action| {
         assert!(cost::needs_estimate(&action));
         let command = group.request(action);
-        cost::of_keys(&command.action) + group.view().write_cost(&command).unwrap().added_bytes
+        cost::keys_cost(&command.action) + group.view().write_cost(&command).unwrap().added_bytes
     });
     assert!(of_push >= of_puts, "{of_push} < {of_puts}");
     assert_eq!(group.act(pushed).verdict, Verdict::Done);

@@ -147,7 +147,7 @@ async fn keep_moving(cluster: &Cluster) {
 }
 
 async fn move_collection(cluster: &Cluster, name: &str, gid: u32) {
-    let shard = api::shard::of_key(name, b"").0;
+    let shard = api::shard::for_key(name, b"").0;
     cluster.rdbctl_eventually(&format!("shard move {shard} --to {gid}")).await;
 }
 

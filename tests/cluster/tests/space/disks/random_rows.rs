@@ -51,7 +51,7 @@ async fn two_groups_end_their_largest_leases_on_one_full_disk() {
     let client = &cluster.node(0).client;
     let mut leases = Vec::new();
     for (name, gid) in [("first", 1), ("second", 2)] {
-        let shard = api::shard::of_key(name, b"").0;
+        let shard = api::shard::for_key(name, b"").0;
         cluster.shell(&format!("rdbctl shard move {shard} --to {gid}")).ok();
         leases.push((name, grant(client, name).await));
     }
