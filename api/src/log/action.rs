@@ -151,6 +151,11 @@ impl From<Operation> for Action {
 }
 
 impl Action {
+    /// The body of a probe, of which a group reads only the header. Any short action would do.
+    pub fn probe() -> Self {
+        Self::Compact(0)
+    }
+
     /// Whether the action may add data. Such actions are rejected while space is low. The others
     /// must go on, or a full disk would end leases and could never be emptied.
     pub fn grows_state(&self) -> bool {

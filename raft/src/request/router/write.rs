@@ -232,7 +232,7 @@ impl Proposal for Submission<'_> {
     fn encode(&self, _: &Cluster, header: Header, _: &Attempts) -> Bytes {
         // The group reads only the header of a probe, and rejected data must not fill the log.
         let is_probing = self.admission == Admission::Probing;
-        let action = if is_probing { Action::Compact(0) } else { self.action.clone() };
+        let action = if is_probing { Action::probe() } else { self.action.clone() };
         Command { header, action }.encode()
     }
 
