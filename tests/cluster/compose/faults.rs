@@ -189,7 +189,7 @@ pub async fn all_die_and_come_back(compose: &Compose) {
     let ended = |line: &&str| line.contains("Current worker") && line.contains("exited with code");
     let ends: Vec<_> = log.lines().filter(ended).collect();
     // The restart ends exactly one worker; a second exit would be a crash while serving. HAProxy
-    // 2.6 may crash during cleanup (docs/operations/containers.md), and gets SIGTERM if only idle
+    // 2.6 may crash during cleanup (docs/operations/proxy.md), and gets SIGTERM if only idle
     // clients are left.
     let known = |end: &str| ["code 0", "code 139", "code 143"].iter().any(|c| end.contains(c));
     assert!(matches!(ends[..], [end] if known(end)), "{ends:?}");
