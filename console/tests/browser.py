@@ -5,6 +5,7 @@ import contextlib
 import functools
 import os
 import re
+import shutil
 import unittest
 from urllib.parse import quote, urlencode
 
@@ -44,7 +45,8 @@ class Browser:
             options.add_argument(flag)
         options.accept_insecure_certs = True
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-        self.driver = webdriver.Chrome(service=Service("chromedriver"), options=options)
+        service = Service(shutil.which("chromedriver"))
+        self.driver = webdriver.Chrome(service=service, options=options)
         self.resize(WIDE)
         return self
 
