@@ -15,7 +15,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={FOLDER}");
     let mut entries = String::new();
     for file in files(Path::new(FOLDER))? {
-        let (name, source) = (file.strip_prefix(FOLDER)?, Path::new("/").join(&file));
+        let name = file.strip_prefix(FOLDER)?;
+        let source = Path::new("/").join(&file);
         let content = format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {source:?}))");
         entries += &format!("({name:?}, {content}),\n");
     }
@@ -33,7 +34,10 @@ fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
             continue;
         } else if path.is_dir() {
             found.extend(files(&path)?);
-        } else if path.extension().is_some_and(|it| EXTENSIONS.iter().any(|known| it == *known)) {
+        } else if path
+            .extension()
+            .is_some_and(|found| EXTENSIONS.iter().any(|known| found == *known))
+        {
             found.push(path);
         }
     }

@@ -163,7 +163,7 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
         settings::ignored_set_warnings(&plan.marker.set, &earlier.set).for_each(output::warning);
     }
     plan.marker.store(&plan.root)?;
-    let certificates = ca::ensure(&plan.certificates(), plan.nodes.iter().map(|it| &*it.name))?;
+    let certificates = ca::ensure(&plan.certificates(), plan.nodes.iter().map(|node| &*node.name))?;
     output::progress(format_args!("certificates: {certificates}"));
     settings::write(&plan, &roster, changed)?;
     drop(marker_lock);

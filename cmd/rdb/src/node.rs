@@ -139,7 +139,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
     tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries()));
     let listeners =
-        join_all(clients.into_iter().map(|it| server.run(it, tls.clone(), stop.clone())));
+        join_all(clients.into_iter().map(|socket| server.run(socket, tls.clone(), stop.clone())));
     let stores = join_all(stores.into_iter().map(|(socket, store)| {
         let tls = tls.clone().filter(|_| store.is_tls);
         server.run_etcd(socket, tls, store.collection, stop.clone())
@@ -150,7 +150,8 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
         stop_if_removed(&node, &stop, stay_down),
         stop_after(restore, &control, &stop)
     );
-    for drained in drained.iter().chain(&stores).filter(|it| it.cut > 0 || it.abandoned > 0) {
+    let all_drained = drained.iter().chain(&stores);
+    for drained in all_drained.filter(|drained| drained.cut > 0 || drained.abandoned > 0) {
         tracing::warn!(?drained, "draining timed out; some connections or writes were cut off");
     }
     if let Some(stopped) = removed {

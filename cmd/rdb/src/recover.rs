@@ -91,9 +91,8 @@ pub(crate) fn run(
     mut recipients: Vec<Recipient>,
 ) -> Result<Exit, Failure> {
     let file = args.file.display();
-    if let Some(data) =
-        config.as_ref().map(|it| &it.node.data).filter(|it| it.join("identity").exists())
-    {
+    let data = config.as_ref().map(|config| &config.node.data);
+    if let Some(data) = data.filter(|data| data.join("identity").exists()) {
         return Err(Failure::refused(format!(
             "data directory {} already holds a node; move it elsewhere, and pass it as a survivor",
             data.display()

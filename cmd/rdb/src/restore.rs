@@ -124,7 +124,9 @@ impl Restore {
         let rows = verified.summary.rows;
         // Unlike a blocking task, a thread that waits for a stalled store does not delay the exit.
         let (opened, reader) = oneshot::channel();
-        std::thread::spawn(move || drop(opened.send(reopen(&source, &verified))));
+        std::thread::spawn(move || {
+            let _cancelled = opened.send(reopen(&source, &verified));
+        });
         let reader = reader.await.map_err(Failure::cannot("open the backup"))??;
         let mut manifest = reader.manifest.clone();
         let extension = reader.extension.clone();

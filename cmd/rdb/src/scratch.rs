@@ -34,10 +34,12 @@ impl Scratch {
     }
 
     pub(crate) fn beside(file: &Path) -> Result<Self, Failure> {
-        let (mut signals, runtime) = (StopSignals::listen(), runtime::current_thread()?);
+        let mut signals = StopSignals::listen();
+        let runtime = runtime::current_thread()?;
         let path = path(file);
         fs::DirBuilder::new().mode(0o700).create(&path).or_fault("create directory", &path)?;
-        let (dropped, file) = (CancellationToken::new(), file.to_owned());
+        let dropped = CancellationToken::new();
+        let file = file.to_owned();
         let scratch = Self { path, _watcher: dropped.clone().drop_guard() };
         thread::spawn(move || {
             if runtime.block_on(dropped.run_until_cancelled(signals.recv())).is_some() {
@@ -62,7 +64,8 @@ pub(crate) fn clean_up(file: &Path) -> Exit {
 
 fn abort(file: &Path) -> ! {
     // The signal mask survives `exec`, so a second signal cannot interrupt the cleanup.
-    let _best_effort = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]).thread_block();
+    let stop_signals: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().collect();
+    let _best_effort = stop_signals.thread_block();
     let program = env::current_exe().unwrap_or_else(|_| "rdb".into());
     let error = Command::new(program).args([SUBCOMMAND, "--"]).arg(file).exec();
     output::warning(format_args!("cannot remove {}: {error}", path(file).display()));

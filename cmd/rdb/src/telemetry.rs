@@ -40,7 +40,8 @@ struct QuietStops;
 
 impl<S: Subscriber> Layer<S> for QuietStops {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let (metadata, mut is_stop) = (event.metadata(), false);
+        let metadata = event.metadata();
+        let mut is_stop = false;
         if *metadata.level() == Level::ERROR && metadata.target().starts_with("openraft") {
             event.record(&mut |_: &Field, value: &dyn Debug| {
                 let text = format!("{value:?}");

@@ -121,8 +121,11 @@ fn parse_all(pem: &[u8]) -> Vec<CertificateDer<'static>> {
 
 fn to_pem(certificate: &CertificateDer<'_>) -> String {
     const BYTES_PER_LINE: usize = 48;
-    let lines = certificate.chunks(BYTES_PER_LINE).map(|line| BASE64_STANDARD.encode(line) + "\n");
-    format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines))
+    let lines: String = certificate
+        .chunks(BYTES_PER_LINE)
+        .map(|line| BASE64_STANDARD.encode(line) + "\n")
+        .collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }
 
 impl CaKey {

@@ -63,10 +63,12 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let seeds = seeds(check, &peer.seeds);
     let groups = check.within(&setting::CLUSTER_GROUPS, 0..=u64::from(limits::GROUPS_MAX));
     let groups = u32::try_from(groups).unwrap_or(1);
-    let (drain_notice, allowed_origins) = (drain_notice(check), origins(check));
+    let drain_notice = drain_notice(check);
+    let allowed_origins = origins(check);
     let https = https(check);
     let etcd = etcd(check, &https, &peer);
-    let (timers, storage) = (timers(check), storage(check, groups));
+    let timers = timers(check);
+    let storage = storage(check, groups);
     let advertised = advertised(check);
     let memory = memory::budgets(check);
     let server = server::Options {
@@ -86,7 +88,8 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         log: slow_requests(check),
         ..request_limits(check, &name)
     };
-    let (workers, log) = (workers(check), log(check));
+    let workers = workers(check);
+    let log = log(check);
     let settings = cluster_settings(check);
     let backup = backup::settings(check, &data);
     let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
@@ -94,7 +97,6 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
-    let (restoring, controller) = (None, check.is_on(&setting::NODE_CONTROLLER));
     let node = raft::Options {
         name,
         data,
@@ -104,8 +106,8 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         founding_delay,
         rejoin: check.is_on(&setting::NODE_REJOIN),
         initial_members,
-        restoring,
-        controller,
+        restoring: None,
+        controller: check.is_on(&setting::NODE_CONTROLLER),
         zone,
         etcd_stores: etcd.listeners.iter().map(|listener| listener.collection.clone()).collect(),
         timers,
@@ -131,7 +133,8 @@ pub(crate) fn recipients(merged: &Merged) -> Vec<archive::Recipient> {
 
 /// Checks that the certificate and key files can be opened, and that no key is world-readable.
 pub fn files(config: &Config) -> Result<(), Problems> {
-    let (peer, https) = (&config.peer.tls, config.https.tls.as_ref());
+    let peer = &config.peer.tls;
+    let https = config.https.tls.as_ref();
     let named = [
         (setting::PEER_CA, peer.ca_bundle.as_ref()),
         (setting::PEER_CERT, Some(&peer.chain)),
@@ -144,7 +147,8 @@ pub fn files(config: &Config) -> Result<(), Problems> {
     let mut problems = Vec::new();
     for (setting, path) in named {
         let Some(path) = path else { continue };
-        let (name, shown) = (setting.name(), path.display());
+        let name = setting.name();
+        let shown = path.display();
         if let Err(error) = File::open(path) {
             problems.push(format!("{name}: cannot open {shown}: {error}"));
         }
@@ -250,7 +254,8 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
         chain: check.required(&setting::PEER_CERT, path).unwrap_or_default(),
         key: check.required(&setting::PEER_KEY, path).unwrap_or_default(),
     };
-    let advertise = check.optional(&setting::PEER_ADVERTISE, text).filter(|it| !it.is_empty());
+    let advertise =
+        check.optional(&setting::PEER_ADVERTISE, text).filter(|address| !address.is_empty());
     if let Some(advertise) = advertise.as_ref().filter(|address| !is_host_and_port(address)) {
         check.reject(&setting::PEER_ADVERTISE, &format!("`{advertise}` is not host:port"));
     }
@@ -447,7 +452,8 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
     let mut warnings = Vec::new();
     let main =
         [(setting::HTTPS_LISTEN, config.https.listen), (setting::PEER_LISTEN, config.peer.listen)];
-    let etcd = config.etcd.listeners.iter().map(|it| (setting::ETCD_LISTEN, it.address));
+    let etcd =
+        config.etcd.listeners.iter().map(|listener| (setting::ETCD_LISTEN, listener.address));
     for (setting, address) in main.into_iter().chain(etcd) {
         if address.port() >= EPHEMERAL_PORTS_START {
             warnings.push(format!(
@@ -459,7 +465,9 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
         }
     }
     let listens = [config.https.listen].into_iter().chain(config.https.also_listen);
-    for listen in listens.filter(|it| config.https.tls.is_none() && !it.ip().is_loopback()) {
+    for listen in
+        listens.filter(|address| config.https.tls.is_none() && !address.ip().is_loopback())
+    {
         warnings.push(format!("https.plain: {listen} serves clients without TLS"));
     }
     if config.https.tls.is_none() && merged.value(&setting::HTTPS_CERT).is_some() {

@@ -35,7 +35,8 @@ pub(super) fn listeners(
     peer: &Peer,
     allows_plaintext: bool,
 ) -> (Vec<Listener>, Vec<String>) {
-    let (mut listeners, mut errors) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut errors = Vec::new();
     for entry in entries {
         let checked = parse(entry, https.tls.is_some(), allows_plaintext)
             .and_then(|new| clash(&new, &listeners, https, peer).map_or(Ok(new), Err));
@@ -63,7 +64,8 @@ fn parse(entry: &str, has_tls: bool, allows_plaintext: bool) -> Result<Listener,
         return Err("omit https://; a listener without http:// uses the client port's TLS".into());
     }
     let plain = url.strip_prefix("http://");
-    let address = plain.unwrap_or(url).parse::<SocketAddr>().ok().filter(|it| it.port() != 0);
+    let address =
+        plain.unwrap_or(url).parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
     let address = address.ok_or(
         "expected [COLLECTION=][http://]IP:PORT with a port from 1 to 65535, such as \
          0.0.0.0:2379 or events=http://127.0.0.1:2381",
@@ -93,9 +95,9 @@ fn clash(new: &Listener, earlier: &[Listener], https: &Https, peer: &Peer) -> Op
         }
     }
     // A port identifies its store in the node's status and in the member list.
-    let repeats = |it: &Listener| {
-        overlap(it.address, new.address)
-            || (it.address.port() == port && it.collection != new.collection)
+    let repeats = |other: &Listener| {
+        overlap(other.address, new.address)
+            || (other.address.port() == port && other.collection != new.collection)
     };
     let is_repeated = earlier.iter().any(repeats);
     is_repeated.then(|| format!("an earlier entry uses port {port} too; give each its own port"))

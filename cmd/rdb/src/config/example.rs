@@ -24,7 +24,8 @@ pub fn example() -> String {
             }
         };
         let doc = wrap(setting.doc).join("\n# ");
-        let (flag, variable) = (setting.flag(), setting.variable());
+        let flag = setting.flag();
+        let variable = setting.variable();
         Some(format!("# {doc}\n# Flag --{flag}, environment {variable}.\n{line}\n"))
     });
     format!("{HEAD}\n{tables}")

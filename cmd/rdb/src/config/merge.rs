@@ -55,7 +55,8 @@ impl Merged {
             merged.take_file(path, text, &mut problems);
         }
         for setting in setting::ALL {
-            let (variable, flag) = (setting.variable(), setting.flag());
+            let variable = setting.variable();
+            let flag = setting.flag();
             // Compose passes an unset variable on as an empty one. In other tables, an empty value
             // overrides the file.
             let is_set = |text: &&String| !text.is_empty() || setting.group != "backup";

@@ -228,7 +228,8 @@ impl Fraction {
 
 impl fmt::Display for Fraction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, decimals) = (self.millionths / 10_000, self.millionths % 10_000);
+        let whole = self.millionths / 10_000;
+        let decimals = self.millionths % 10_000;
         match format!("{decimals:04}").trim_end_matches('0') {
             "" => write!(f, "{whole}%"),
             decimals => write!(f, "{whole}.{decimals}%"),

@@ -101,10 +101,11 @@ async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
         show(&choice, None, None, args);
         return Ok(());
     }
-    output::progress(match choice.resumed {
-        true => format!("{}: resuming an interrupted add-node", node.name),
-        false => format!("{}: added, logging to {}", node.name, node.log.display()),
-    });
+    if choice.resumed {
+        output::progress(format_args!("{}: resuming an interrupted add-node", node.name));
+    } else {
+        output::progress(format_args!("{}: added, logging to {}", node.name, node.log.display()));
+    }
     let member = if args.no_wait { None } else { Some(joined(&plan, node, &client).await?) };
     let started = started(root, node).await?;
     disk::file::remove_if_present(&node.adding())?;
@@ -146,7 +147,8 @@ async fn statuses(plan: &Plan, client: &StatusClient) -> Vec<Status> {
 }
 
 async fn reject_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
-    let (start, mut progress) = (Instant::now(), output::progress_lines());
+    let start = Instant::now();
+    let mut progress = output::progress_lines();
     loop {
         let statuses = statuses(plan, client).await;
         let old = statuses.iter().filter(|status| status.ready && status.cluster.is_none());
@@ -239,7 +241,8 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
         match report.nodes.into_iter().find(|listed| listed.name == *name) {
             Some(listed) if platform::process::exists(listed.pid) => return Ok(listed),
             Some(listed) => {
-                let (log, command) = (node.log.display(), report::command_line(&listed.command));
+                let log = node.log.display();
+                let command = report::command_line(&listed.command);
                 break format!("{name} is not running; check {log}, then restart it: {command}");
             }
             None => tokio::time::sleep(POLL_INTERVAL).await,
@@ -275,7 +278,10 @@ async fn joined(plan: &Plan, node: &NodePlan, client: &StatusClient) -> Result<N
 
 fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, args: &AddArgs) {
     let node = &choice.node;
-    let (name, https, peer, data) = (&node.name, node.url(), node.peer(), node.data.display());
+    let name = &node.name;
+    let https = node.url();
+    let peer = node.peer();
+    let data = node.data.display();
     if args.output == OutputFormat::Json {
         let shown = json!({
             "name": name,

@@ -51,7 +51,9 @@ impl Report {
             ca: plan.ca().display().to_string(),
             client_cert: file("client.crt"),
             client_key: file("client.key"),
-            removed: Some(names.filter(|name| nodes.iter().all(|it| it.name != *name)).collect()),
+            removed: Some(
+                names.filter(|name| nodes.iter().all(|node| node.name != *name)).collect(),
+            ),
             nodes,
         }
     }

@@ -50,10 +50,12 @@ impl Roster {
         self.identities = read.collect();
         // Prefer the cluster that most directories belong to, in case one is from another cluster.
         let all = || self.identities.values();
-        let cluster_size = |of: &Adopted| all().filter(|it| it.cluster_id == of.cluster_id).count();
-        let version = |of: &Adopted| of.topology.as_ref().map(|topology| topology.version);
-        if let Some(newest) = all().max_by_key(|it| (cluster_size(it), version(it))) {
-            (self.cluster, self.newest) = (Some(newest.cluster_id), newest.topology());
+        let cluster_size =
+            |node: &Adopted| all().filter(|other| other.cluster_id == node.cluster_id).count();
+        let version = |node: &Adopted| node.topology.as_ref().map(|topology| topology.version);
+        if let Some(newest) = all().max_by_key(|node| (cluster_size(node), version(node))) {
+            self.cluster = Some(newest.cluster_id);
+            self.newest = newest.topology();
         }
     }
 

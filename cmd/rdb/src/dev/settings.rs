@@ -103,7 +103,8 @@ fn with_seeds(text: &str, change: impl FnOnce(Vec<String>) -> Vec<String>) -> Op
     }
     let listed = toml::from_str::<File>(text).ok()?.peer.seeds;
     let seeds = change(listed.get_ref().clone());
-    let (before, after) = (text.get(..listed.span().start)?, text.get(listed.span().end..)?);
+    let before = text.get(..listed.span().start)?;
+    let after = text.get(listed.span().end..)?;
     (seeds != *listed.get_ref()).then(|| format!("{before}{}{after}", Value::List(seeds)))
 }
 
@@ -112,7 +113,8 @@ fn seeds(plan: &Plan, roster: &Roster, mut listed: Vec<String>) -> Vec<String> {
     listed.retain(|entry| named_address(entry).is_none_or(|(name, _)| !roster.is_removed(name)));
     for (name, address) in roster.seeds(plan) {
         let mut known = listed.iter().filter_map(|entry| named_address(entry));
-        if listed.len() < SEEDS_MAX && !known.any(|it| it.0 == name || it.1 == address) {
+        let is_listed = known.any(|(seed, peer)| seed == name || peer == address);
+        if listed.len() < SEEDS_MAX && !is_listed {
             listed.push(format!("{name}={address}"));
         }
     }
@@ -121,7 +123,8 @@ fn seeds(plan: &Plan, roster: &Roster, mut listed: Vec<String>) -> Vec<String> {
 
 fn file(plan: &Plan, roster: &Roster, node: &NodePlan) -> Result<String, Failure> {
     let values = values(plan, roster, node)?;
-    let entry = |it: &Setting| Some(format!("{} = {}", it.key, values.get(&it.name())?));
+    let entry =
+        |setting: &Setting| Some(format!("{} = {}", setting.key, values.get(&setting.name())?));
     Ok(format!("{HEAD}\n{}", config::example::tables(entry)))
 }
 
@@ -159,11 +162,12 @@ fn values(
         values.insert(setting::NODE_ZONE.name(), Value::Text(zone.to_string()));
     }
     if !plan.has_other_program {
-        let named =
-            roster.present(plan).map(|it| format!("{}=localhost:{}", it.name, it.https_port));
+        let named = roster
+            .present(plan)
+            .map(|member| format!("{}=localhost:{}", member.name, member.https_port));
         values.insert(setting::HTTPS_ADVERTISED.name(), Value::List(named.collect()));
     }
-    let mut stores = Vec::from_iter(etcd::port(plan).map(etcd::url));
+    let mut stores: Vec<_> = etcd::port(plan).map(etcd::url).into_iter().collect();
     for given in &plan.marker.set {
         match parse(given).map_err(Failure::usage)? {
             (setting, Value::List(more)) if *setting == setting::ETCD_LISTEN => stores.extend(more),
@@ -172,7 +176,9 @@ fn values(
                 let absolute = std::path::absolute(given).map_err(Failure::usage)?;
                 values.insert(setting.name(), Value::Path(absolute));
             }
-            (setting, value) => drop(values.insert(setting.name(), value)),
+            (setting, value) => {
+                values.insert(setting.name(), value);
+            }
         }
     }
     // The nodes share a machine, so only one of them can have these ports.

@@ -43,7 +43,8 @@ impl StatusClient {
     /// Creates a client that trusts only the CA certificate `ca`. It presents the administrator
     /// certificate from the same directory, so that its requests succeed even with auth enabled.
     pub fn new(ca: &Path) -> Result<Self, Failure> {
-        let (chain, key) = (ca.with_file_name("admin.crt"), ca.with_file_name("admin.key"));
+        let chain = ca.with_file_name("admin.crt");
+        let key = ca.with_file_name("admin.key");
         let read =
             Files { chain, key, ca_bundle: Some(ca.to_owned()), client_only_ca: None }.read()?;
         Ok(Self(Arc::new(read.client(&[])?).into()))
@@ -75,7 +76,8 @@ pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
         let leads = |group: &GroupStatus| group.gid == gid && group.leader.is_some();
         // A group may have all its replicas on nodes that were started by hand.
         let elsewhere = statuses.iter().filter(|status| status.group(gid).is_none());
-        let mut reported = elsewhere.flat_map(|status| &status.cluster).flat_map(|it| &it.groups);
+        let mut reported =
+            elsewhere.flat_map(|status| &status.cluster).flat_map(|overview| &overview.groups);
         statuses.iter().any(|status| status.groups.iter().any(leads))
             || reported.any(|group| group.gid == gid && group.leader.is_some())
     };
@@ -99,12 +101,18 @@ pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
 /// Returns the groups that need a leader, according to the newest topology. A group that is still
 /// forming has no shards yet, so it is left out.
 fn groups(statuses: &[&Status]) -> BTreeSet<u32> {
-    let newest = statuses.iter().flat_map(|status| &status.cluster).max_by_key(|it| it.version);
+    let newest =
+        statuses.iter().flat_map(|status| &status.cluster).max_by_key(|overview| overview.version);
     let Some(newest) = newest else {
         // Nodes of release 0.1.0 report no topology, but have a replica of every group.
-        return statuses.iter().flat_map(|status| &status.groups).map(|it| it.gid).collect();
+        return statuses.iter().flat_map(|status| &status.groups).map(|group| group.gid).collect();
     };
-    newest.groups.iter().filter(|it| it.state != GroupState::Forming).map(|it| it.gid).collect()
+    newest
+        .groups
+        .iter()
+        .filter(|group| group.state != GroupState::Forming)
+        .map(|group| group.gid)
+        .collect()
 }
 
 /// Returns the node if its status shows that it has joined and no replica changes are pending.
@@ -115,7 +123,8 @@ pub fn joined(response: Option<&Status>) -> Result<&Node, String> {
     let overview = status.cluster.as_ref().ok_or_else(reason)?;
     // Prefer to report a copy step, because copies run first and take longest.
     if let Some(step) = overview.steps.iter().min_by_key(|step| step.action != Action::Copy) {
-        let (left, action) = (overview.steps.len(), step.action);
+        let left = overview.steps.len();
+        let action = step.action;
         let stuck = warning(std::slice::from_ref(status), WarningCode::NoMajority);
         let stuck = stuck.map(|why| format!("; {why}")).unwrap_or_default();
         return Err(format!("{action} group {} on {} ({left} to go){stuck}", step.gid, step.node));
@@ -127,12 +136,14 @@ pub fn joined(response: Option<&Status>) -> Result<&Node, String> {
 /// Whether all responding members have the same topology with no pending steps, can reach each
 /// other, and have each other as seeds.
 pub fn agree(statuses: &[Status]) -> bool {
-    let members = || statuses.iter().filter_map(|it| Some((&it.node, it.cluster.as_ref()?)));
+    let members =
+        || statuses.iter().filter_map(|status| Some((&status.node, status.cluster.as_ref()?)));
     let knows = |overview: &Overview, (name, other): (&String, &Overview)| {
         overview.version == other.version && overview.node(name).is_some_and(|node| node.reachable)
     };
-    members().all(|(_, it)| it.steps.is_empty() && members().all(|other| knows(it, other)))
-        && warning(statuses, WarningCode::LoneSeeds).is_none()
+    members().all(|(_, overview)| {
+        overview.steps.is_empty() && members().all(|other| knows(overview, other))
+    }) && warning(statuses, WarningCode::LoneSeeds).is_none()
 }
 
 /// Returns the message of the first warning with this code.

@@ -153,7 +153,7 @@ impl Supervisor {
                 break status;
             }
             if !matches!(first.process, Process::Child(_))
-                || others.iter_mut().any(|it| it.reap().is_some())
+                || others.iter_mut().any(|node| node.reap().is_some())
             {
                 break None;
             }
@@ -162,7 +162,8 @@ impl Supervisor {
         if status.is_some_and(|status| status.success()) {
             return first.start(false, None);
         }
-        let exit = status.and_then(|it| exit::find(it.code()?)).map_or(Exit::Failure, |it| it.0);
+        let code = status.and_then(|status| status.code());
+        let exit = code.and_then(exit::find).map_or(Exit::Failure, |(exit, _)| exit);
         let root = self.plan.root.display();
         let hint =
             format!("see the logs in {root}/node-*.log; use --fresh to wipe an earlier cluster");
@@ -178,7 +179,9 @@ impl Supervisor {
             self.report_changes();
             let polled_at = Instant::now();
             let responses = client.query(self.present().map(|node| node.plan.https_port)).await;
-            if let Some(status) = responses.iter().flatten().rfind(|it| !it.cluster_id.is_empty()) {
+            if let Some(status) =
+                responses.iter().flatten().rfind(|status| !status.cluster_id.is_empty())
+            {
                 self.cluster_id.clone_from(&status.cluster_id);
             }
             let running: Vec<_> = self.present().map(Node::is_running).collect();
@@ -271,7 +274,8 @@ impl Supervisor {
         output::progress("stopping the nodes");
         let start = Instant::now();
         let mut force = false;
-        let (mut terminated, mut killed) = (BTreeSet::new(), BTreeSet::new());
+        let mut terminated = BTreeSet::new();
+        let mut killed = BTreeSet::new();
         let mut idle_polls = 0;
         // Require two idle polls in a row, so that a node that is still starting is not missed.
         while idle_polls < 2 {
@@ -288,7 +292,8 @@ impl Supervisor {
                     continue;
                 }
                 idle_polls = 0;
-                let (name, pid) = (&node.plan.name, node.pid);
+                let name = &node.plan.name;
+                let pid = node.pid;
                 if terminated.insert(pid) {
                     process::send(pid, Signal::SIGTERM);
                 }

@@ -15,11 +15,13 @@ pub(super) fn describe(action: &Action) -> String {
                 Lifetime::Ttl(ms) => format!(", TTL {ms} ms"),
                 Lifetime::Lease(id) => format!(", lease {id}"),
             };
-            let (key, value) = (operation.key().escape_ascii(), value.unwrap_or_default());
+            let key = operation.key().escape_ascii();
+            let value = value.unwrap_or_default();
             format!(" {key}{value}{lifetime}{}", layout(*ordered))
         }
         Action::Txn(txn) => {
-            let (then, otherwise) = (txn.then.len(), txn.otherwise.len());
+            let then = txn.then.len();
+            let otherwise = txn.otherwise.len();
             let compare = txn.compare.len();
             format!(": {compare} compare, {then} then, {otherwise} else")
         }
@@ -67,7 +69,8 @@ fn layout(ordered: bool) -> &'static str {
 pub(super) fn collection_change(change: &CatalogChange) -> String {
     match change {
         CatalogChange::Create { name, settings } => {
-            let (layout, history) = (settings.layout.name(), history(settings.history));
+            let layout = settings.layout.name();
+            let history = history(settings.history);
             format!("create {layout} collection {name:?}, history {history}")
         }
         CatalogChange::SetQuota { name, bytes: Some(bytes) } => {

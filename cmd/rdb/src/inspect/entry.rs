@@ -76,7 +76,8 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
             ("commands", batch.len(), format!("{}{more}", shown?.join("; ")))
         }
         Content::Assign { epoch, shards } => {
-            let (first, last) = (shards.first(), shards.last());
+            let first = shards.first();
+            let last = shards.last();
             let range = first.zip(last).map(|(first, last)| format!(" {first}..{last}"));
             let range = range.unwrap_or_default();
             ("assign", 0, format!("{} shards{range}, epoch {epoch}", shards.len()))
@@ -134,7 +135,8 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
         });
     }
     let Command { header, action } = Command::decode(encoded.clone())?;
-    let (shard, collection) = (header.shard, header.collection);
+    let shard = header.shard;
+    let collection = header.collection;
     Ok(format!("{} (shard {shard}, collection {collection})", action::describe(&action)))
 }
 

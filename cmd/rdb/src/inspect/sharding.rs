@@ -22,14 +22,14 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
         ]);
     }
     let mut moves = Table::new("moves", &["id", "from", "to", "committed", "finished", "shards"]);
-    for (id, it) in &meta.sharding.moves {
+    for (id, transfer) in &meta.sharding.moves {
         moves.add([
             id.0.into(),
-            it.from.0.into(),
-            it.to.0.into(),
-            it.committed.is_some().into(),
-            it.finished.map(|group| group.0).into(),
-            it.shards.to_string().into(),
+            transfer.from.0.into(),
+            transfer.to.0.into(),
+            transfer.committed.is_some().into(),
+            transfer.finished.map(|group| group.0).into(),
+            transfer.shards.to_string().into(),
         ]);
     }
     [shards, moves].into_iter().for_each(|table| findings.add(table));
@@ -66,7 +66,9 @@ pub(super) fn step(id: MoveId, step: &MoveOp) -> String {
     match step {
         MoveOp::Send(shards) | MoveOp::Receive(shards) => format!("move {id}, shards {shards}"),
         MoveOp::Import(part) => {
-            let (number, rows, requests) = (part.next.parts, part.rows.len(), part.requests.len());
+            let number = part.next.parts;
+            let rows = part.rows.len();
+            let requests = part.requests.len();
             let last = if part.end.is_some() { " (the last)" } else { "" };
             format!("move {id}, part {number}{last}, {rows} rows, {requests} requests")
         }
@@ -78,6 +80,7 @@ pub(super) fn step(id: MoveId, step: &MoveOp) -> String {
 
 /// Describes an entry that prepares a new group with the existing collections and row versions.
 pub(super) fn preparation(Prepare { config, watermark, first, collections }: &Prepare) -> String {
-    let (count, version) = (collections.len(), watermark.sequence);
+    let count = collections.len();
+    let version = watermark.sequence;
     format!("{count} collections from {first}, config {config}, versions after {version}")
 }

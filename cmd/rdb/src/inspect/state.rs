@@ -114,7 +114,8 @@ fn add_system_rows(table: &mut Table, gid: GroupId, environment: &EnvironmentRep
 
 /// The size of the group's user rows, or `None` if its counts are damaged.
 fn user_rows(environment: &EnvironmentReport) -> Option<Size> {
-    let user = environment.sizes.as_ref()?.iter().filter(|it| it.0.kind() == Some(RowKind::User));
+    let sizes = environment.sizes.as_ref()?;
+    let user = sizes.iter().filter(|(collection, _)| collection.kind() == Some(RowKind::User));
     Some(user.map(|(_, size)| *size).sum())
 }
 

@@ -34,7 +34,8 @@ impl Checker<'_> {
     ) -> Option<T> {
         let value = self.optional(setting, read);
         if value.is_none() {
-            let (flag, variable) = (setting.flag(), setting.variable());
+            let flag = setting.flag();
+            let variable = setting.variable();
             let hint = format!("set it in the configuration file, with --{flag} or {variable}");
             self.problems.push(format!("{} is not set: {hint}", setting.name()));
         }
