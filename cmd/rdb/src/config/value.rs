@@ -205,7 +205,7 @@ impl fmt::Display for Value {
 
 impl Fraction {
     /// Returns this fraction of `bytes`, rounded down.
-    pub fn of(self, bytes: u64) -> u64 {
+    pub fn scale(self, bytes: u64) -> u64 {
         let part = u128::from(bytes) * u128::from(self.millionths) / 1_000_000;
         u64::try_from(part).expect("a fraction is at most 1")
     }
@@ -292,9 +292,9 @@ mod tests {
     #[test]
     fn fractions_are_exact() {
         let fraction = Fraction::parse("0.1%").unwrap();
-        assert_eq!(fraction.of(5_000), 5);
+        assert_eq!(fraction.scale(5_000), 5);
         assert_eq!(fraction.to_string(), "0.1%");
-        assert_eq!(Fraction::parse("100%").unwrap().of(u64::MAX), u64::MAX);
+        assert_eq!(Fraction::parse("100%").unwrap().scale(u64::MAX), u64::MAX);
         for wrong in ["10", "101%", "-1%", "1.00001%", ".1%", "%"] {
             assert!(Fraction::parse(wrong).is_err(), "{wrong}");
         }

@@ -64,7 +64,7 @@ impl Checker<'_> {
     pub(super) fn number(&self, setting: &Setting) -> u64 {
         match self.merged.value(setting) {
             Some(Value::Size(number) | Value::Count(number)) => *number,
-            Some(Value::Fraction(fraction)) => fraction.of(1_000_000),
+            Some(Value::Fraction(fraction)) => fraction.scale(1_000_000),
             other => unreachable!("{} has a default number, found {other:?}", setting.name()),
         }
     }
