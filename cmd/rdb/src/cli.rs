@@ -251,6 +251,7 @@ fn execute(command: Command) -> Result<Exit, Failure> {
     // The nodes of `rdb dev` must not outlive its terminal.
     let hangup = matches!(command, Command::Dev { command: None, .. }).then(SignalKind::hangup);
     signals::start(hangup.as_slice())?;
+
     match command {
         Command::Node(flags) => Ok(node::run(configure(flags)?, None)),
         Command::Dev { args, command: None } => dev::run(&args),

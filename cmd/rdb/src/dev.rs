@@ -130,6 +130,7 @@ impl From<rcgen::Error> for Failure {
 pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     // Verify the backup before --fresh wipes anything.
     let restore = restore::prepare(args)?;
+
     let root = directory(&args.data_dir)?;
     let _lock = DirectoryLock::take(&root).map_err(|error| supervised(&root, error))?;
     let marker_lock = marker::lock(&root)?;
@@ -137,6 +138,7 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     if earlier.is_none() {
         marker::reject_foreign(&root)?;
     }
+
     let to_wipe = earlier.take_if(|_| args.fresh);
     let plan = Plan::resolve(root, args, earlier.as_ref())?;
     let roster = if args.fresh { Roster::default() } else { Roster::read(&plan) };
@@ -145,6 +147,7 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     if let Some(marker) = to_wipe {
         marker.wipe(&plan.root)?;
     }
+
     let count = roster.present(&plan).count();
     if count == 0 {
         let root = plan.root.display();
@@ -154,10 +157,12 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     plan.reject_other_count(args.nodes, count)?;
     let nodes = if count == 1 { "node" } else { "nodes" };
     output::progress(format_args!("cluster of {count} {nodes} in {}", plan.root.display()));
+
     let changed = earlier.as_ref() != Some(&plan.marker);
     if changed {
         marker::reject_running(&plan, "options cannot change while nodes are running")?;
     }
+
     disk::file::remove_if_present(&plan::report_file(&plan.root))?;
     if let Some(earlier) = earlier.as_ref().filter(|_| roster.is_bootstrapped()) {
         settings::ignored_set_warnings(&plan.marker.set, &earlier.set).for_each(output::warning);
@@ -167,6 +172,7 @@ pub fn run(args: &DevArgs) -> Result<Exit, Failure> {
     output::progress(format_args!("certificates: {certificates}"));
     settings::write(&plan, &roster, changed)?;
     drop(marker_lock);
+
     let supervisor = Supervisor::new(plan, roster);
     runtime::current_thread()?.block_on(supervisor.run(
         earlier.is_none(),

@@ -67,6 +67,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
     let (listed, nodes) = watch::channel(nodes.map_err(Failure::usage)?);
     let files = Files { chain: cert, key, ca_bundle: Some(ca), client_only_ca: None };
     let tls = Reloading::new(files, |read| read.client(&PROTOCOLS))?;
+
     let _limit = platform::current::raise_open_file_limit();
     let threads = threads.map_or_else(half_the_cpus, usize::from);
     runtime::start(threads)?.block_on(async {
@@ -78,6 +79,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
         };
         let listener = listener.map_err(Failure::cannot(format!("listen on {listen}")))?;
         tracing::info!(listen, "gateway is up");
+
         tokio::select! {
             never = gateway::serve(&listener, nodes, tls) => match never {},
             never = follow(nodes_file, listed) => match never {},

@@ -97,11 +97,13 @@ pub fn run(args: &InspectArgs) -> Result<Exit, Failure> {
         ));
         return Ok(Exit::NotFound);
     };
+
     if let Some(group) = args.group.filter(|_| directory.groups().is_empty()) {
         output::warning(format_args!("this directory has no state for group {group}"));
     }
     let findings = read_stable(&directory, || read(&directory, args))?;
     output::result(&findings.render(args.output))?;
+
     if findings.has_damage() {
         let message = "some data is damaged or unreadable; see the list of problems\n\
                        hint: a node repairs its log and states if you restart it with \

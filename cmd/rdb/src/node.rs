@@ -98,11 +98,13 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
 
 async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
     let mut signals = StopSignals::listen();
+    // Claim the directory before the ports, so that a second process reports the directory.
     let claim = tokio::select! {
         biased;
         claim = claim(&config.node) => claim?,
         () = signals.recv() => return Ok(Stopped::Finally),
     };
+
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
     let clients =
         addresses.map(|address| listen(address, "clients")).collect::<Result<Vec<_>, _>>()?;
@@ -110,11 +112,13 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     let stores = listen_for_etcd(&config.etcd)?;
     let tls = client_tls(&config.https)?;
     let peer_tls = peer_tls(&config)?;
+
     let stay_down = config.stay_down;
     let transport = Arc::new(transport(&config, peers, Arc::clone(&peer_tls)));
     let node = raft::Node::open(claim, world(transport, stay_down))?;
     follow_seeds(&node, &config);
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
+
     let mut options = server::Options { console: CONSOLE, ..config.server };
     options.connections_max = descriptors::connections(options.connections_max)?;
     options.connections_spare =
@@ -126,6 +130,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     }
     let server = Server::new(Arc::clone(&control), options)
         .map_err(|error| Failure::usage(format!("invalid setting: {error}")))?;
+
     control.start();
     tracing::info!(
         node = config.node.name,
@@ -134,10 +139,12 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
         data = %config.node.data.display(),
         "node is up"
     );
+
     let stop = CancellationToken::new();
     tokio::spawn(stop_on_signal(signals, stop.clone()));
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
     tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries()));
+
     let listeners =
         join_all(clients.into_iter().map(|socket| server.run(socket, tls.clone(), stop.clone())));
     let stores = join_all(stores.into_iter().map(|(socket, store)| {
@@ -154,9 +161,11 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     for drained in all_drained.filter(|drained| drained.cut > 0 || drained.abandoned > 0) {
         tracing::warn!(?drained, "draining timed out; some connections or writes were cut off");
     }
+
     if let Some(stopped) = removed {
         return stopped;
     }
+    // The node stops last, because the requests that were draining needed it.
     node.stop().await;
     tracing::info!("stopped");
     restored.map(|()| Stopped::Finally)
@@ -236,6 +245,7 @@ async fn stop_if_removed(
         stop.cancel();
         return Some(prepared.map(|()| Stopped::ToRejoin).map_err(Failure::cannot("rejoin")));
     }
+
     let why = stop.run_until_cancelled(node.removed()).await?;
     node.stop().await;
     if stay_down {
@@ -335,6 +345,7 @@ fn exit_on_fatal(fatal: Fatal, stay_down: bool, started: Instant) {
             Exit::Refused
         }
     };
+
     if stay_down {
         down::stay(exit);
     }

@@ -162,12 +162,14 @@ fn report(salvage: &Salvage, format: OutputFormat) -> String {
         });
         return report.to_string();
     }
+
     let rows = groups.iter().map(|RecoveredGroup { group, node, term, index, time, shards }| {
         let cells: [&dyn ToString; 6] = [group, node, term, index, time, &shards.len()];
         cells.map(|cell| cell.to_string())
     });
     let header = ["GROUP", "FROM", "TERM", "INDEX", "LAST ENTRY", "SHARDS"];
     let table = cli::table::align(header, rows, 1);
+
     let mut lines = vec![format!("cluster {cluster}"), table.trim_end().to_owned()];
     lines.push(match lost.len() {
         0 => "All shards survived.".to_owned(),

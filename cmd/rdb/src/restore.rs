@@ -128,16 +128,19 @@ impl Restore {
             let _cancelled = opened.send(reopen(&source, &verified));
         });
         let reader = reader.await.map_err(Failure::cannot("open the backup"))??;
+
         let mut manifest = reader.manifest.clone();
         let extension = reader.extension.clone();
         let secret =
             manifest.switch.filter(|_| tokens.new_admin).map(|_| Token::secret(rand::random()));
         manifest.tokens.retain(|_| tokens.keep);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
+
         let (sender, parts) = mpsc::channel(1);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
         let restored = control.restore(&manifest, extension.as_ref(), parts).await;
         restored.map_err(Failure::cannot("restore"))?;
+
         let cluster = api::service::Monitor::status(control).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
         if let Some(secret) = secret {

@@ -52,11 +52,13 @@ impl Ca {
         if expiry < ASN1Time::now() {
             return Err(unusable(cert_file, format!("it expired on {expiry}; renew the CA")));
         }
+
         let key_pem = fs::read(key_file).map_err(|error| unusable(key_file, error))?;
         let public = certificate.public_key().subject_public_key.data.to_vec();
         let key = CaKey::parse(&key_pem, public).ok_or_else(|| {
             unusable(key_file, "expected an RSA, P-256, P-384 or Ed25519 key without a passphrase")
         })?;
+
         let issuer =
             Issuer::from_ca_cert_der(&der, key).map_err(|error| unusable(cert_file, error))?;
         Ok(Self { known_cas: parse_all(&bundle), bundle, expiry, issuer })

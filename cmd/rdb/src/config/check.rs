@@ -54,6 +54,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let seeds = seeds(check, &peer.seeds);
     let groups = check.within(&setting::CLUSTER_GROUPS, 0..=u64::from(limits::GROUPS_MAX));
     let groups = u32::try_from(groups).unwrap_or(1);
+
     let drain_notice = drain_notice(check);
     let allowed_origins = origins(check);
     let https = https(check);
@@ -62,6 +63,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let storage = storage::options(check, groups);
     let advertised = advertised(check);
     let memory = memory::budgets(check);
+
     let server = server::Options {
         memory: memory.clone(),
         watches_max: memory::watches_max(check, &memory),
@@ -79,6 +81,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         log: slow_requests(check),
         ..request_limits(check, &name)
     };
+
     let workers = workers(check);
     let log = log(check);
     let settings = cluster_settings(check);
@@ -88,6 +91,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
+
     let node = raft::Options {
         name,
         data,
@@ -105,6 +109,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         storage,
         memory,
     };
+
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
     let s3 = s3_options(merged);
     let config = Config { node, server, stay_down, https, etcd, peer, backup, s3, workers, log };
@@ -135,6 +140,7 @@ pub fn files(config: &Config) -> Result<(), Problems> {
         (setting::HTTPS_CLIENT_CA, https.and_then(|tls| tls.ca_bundle.as_ref())),
         (setting::HTTPS_CLIENT_ONLY_CA, peer.client_only_ca.as_ref()),
     ];
+
     let mut problems = Vec::new();
     for (setting, path) in named {
         let Some(path) = path else { continue };
@@ -151,6 +157,7 @@ pub fn files(config: &Config) -> Result<(), Problems> {
             ));
         }
     }
+
     if problems.is_empty() { Ok(()) } else { Err(Problems(problems)) }
 }
 
@@ -245,6 +252,7 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
         chain: check.required(&setting::PEER_CERT, path).unwrap_or_default(),
         key: check.required(&setting::PEER_KEY, path).unwrap_or_default(),
     };
+
     let advertise =
         check.optional(&setting::PEER_ADVERTISE, text).filter(|address| !address.is_empty());
     if let Some(advertise) = advertise.as_ref().filter(|address| !is_host_and_port(address)) {
@@ -260,6 +268,7 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
         file: check.optional(&setting::PEER_SEEDS_FILE, path),
         advertise,
     };
+
     Peer {
         listen: check.address(&setting::PEER_LISTEN),
         seeds,
@@ -312,6 +321,7 @@ fn timers(check: &mut Checker<'_>) -> raft::Timers {
     let heartbeat = check.duration(&setting::RAFT_HEARTBEAT);
     let min = check.duration(&setting::RAFT_ELECTION_MIN);
     let max = check.duration(&setting::RAFT_ELECTION_MAX);
+
     if heartbeat < Duration::from_millis(1) {
         check.reject(&setting::RAFT_HEARTBEAT, "must be 1ms or more");
     }
@@ -329,6 +339,7 @@ fn timers(check: &mut Checker<'_>) -> raft::Timers {
         );
         check.reject(&setting::RAFT_ELECTION_MAX, &reason);
     }
+
     raft::Timers { heartbeat, election_min: min, election_max: max }
 }
 
@@ -336,16 +347,19 @@ fn request_limits(check: &mut Checker<'_>, name: &str) -> server::Options {
     let hard = limits::VALUE_BYTES_HARD_MAX as u64;
     let value = check.within(&setting::LIMITS_VALUE_BYTES_MAX, VALUE_BYTES_MIN..=hard);
     let connections = check.within(&setting::LIMITS_CONNECTIONS_MAX, 1..=CONNECTIONS_MAX);
+
     let request_timeout = check.duration(&setting::LIMITS_REQUEST_TIMEOUT);
     if request_timeout.is_zero() || request_timeout > limits::REQUEST_TIMEOUT_MAX {
         let max = limits::REQUEST_TIMEOUT_MAX;
         let reason = format!("{request_timeout:?} must be positive and at most {max:?}");
         check.reject(&setting::LIMITS_REQUEST_TIMEOUT, &reason);
     }
+
     let etcd_progress_interval = check.duration(&setting::ETCD_PROGRESS_INTERVAL);
     if !(Duration::from_millis(100)..=Duration::from_hours(24)).contains(&etcd_progress_interval) {
         check.reject(&setting::ETCD_PROGRESS_INTERVAL, "must be from 100ms to 24h");
     }
+
     server::Options {
         etcd_progress_interval,
         value_bytes_max: usize::try_from(value).unwrap_or(limits::VALUE_BYTES_DEFAULT),
@@ -404,6 +418,7 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
             ));
         }
     }
+
     let listens = [config.https.listen].into_iter().chain(config.https.also_listen);
     for listen in
         listens.filter(|address| config.https.tls.is_none() && !address.ip().is_loopback())

@@ -60,6 +60,7 @@ fn parse(entry: &str, has_tls: bool, allows_plaintext: bool) -> Result<Listener,
              spaces around it; omit `COLLECTION=` to use the collection `{DEFAULT_STORE}`"
         ));
     }
+
     if url.starts_with("https://") {
         return Err("omit https://; a listener without http:// uses the client port's TLS".into());
     }
@@ -70,6 +71,7 @@ fn parse(entry: &str, has_tls: bool, allows_plaintext: bool) -> Result<Listener,
         "expected [COLLECTION=][http://]IP:PORT with a port from 1 to 65535, such as \
          0.0.0.0:2379 or events=http://127.0.0.1:2381",
     )?;
+
     let is_tls = has_tls && plain.is_none();
     if !is_tls && !allows_plaintext && !address.ip().to_canonical().is_loopback() {
         let remedy = if has_tls { "omit http://" } else { "turn off https.plain and omit http://" };
@@ -94,6 +96,7 @@ fn clash(new: &Listener, earlier: &[Listener], https: &Https, peer: &Peer) -> Op
             return Some(format!("{} uses port {port} too; choose another port", setting.name()));
         }
     }
+
     // A port identifies its store in the node's status and in the member list.
     let repeats = |other: &Listener| {
         overlap(other.address, new.address)

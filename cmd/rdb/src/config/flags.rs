@@ -30,6 +30,7 @@ impl Args for Flags {
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
             .help(format!("Configuration file, in TOML [env: {FILE_VARIABLE}]"));
+
         let settings = setting::ALL.iter().map(|setting| {
             let default = setting.default.map(|text| format!(" [default: {text}]"));
             let help = format!(
@@ -51,6 +52,7 @@ impl Args for Flags {
                 _ => arg,
             }
         });
+
         command.arg(file).args(settings)
     }
 

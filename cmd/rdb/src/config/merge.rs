@@ -46,6 +46,8 @@ impl Merged {
     pub fn from_sources(sources: &Sources) -> Result<Self, Problems> {
         let mut problems = Vec::new();
         let mut merged = Self::default();
+
+        // Each source overrides the earlier ones: defaults, file, environment, flags.
         for setting in setting::ALL {
             if let Some(value) = setting.default_value() {
                 merged.values.insert(setting.name(), (value, Origin::Default));
@@ -69,6 +71,7 @@ impl Merged {
                 problems.extend(merged.set(setting, value, Origin::Flag(flag)).err());
             }
         }
+
         if problems.is_empty() { Ok(merged) } else { Err(Problems(problems)) }
     }
 
@@ -107,6 +110,7 @@ impl Merged {
                 return problems.push(format!("{} is not valid TOML: {error}", path.display()));
             }
         };
+
         for (group, keys) in &file {
             let known = setting::ALL.iter().any(|setting| setting.group == group);
             let Some(keys) = keys.as_table().filter(|_| known) else {

@@ -54,6 +54,7 @@ impl SeedSources {
         let mut problems = Vec::new();
         let mut seeds = parse("peer.seeds", listed.iter().map(String::as_str), &mut problems);
         seeds.extend(parse(&source, entries(text), &mut problems));
+
         let name = &self.name;
         if seeds.is_empty() {
             problems.push(format!("{source}: no nodes are listed; expected name=host:port"));
@@ -65,6 +66,7 @@ impl SeedSources {
                 "node.name: `{name}` is not in {source} ({names}); add it, or set peer.advertise"
             ));
         }
+
         let mut owners = BTreeMap::new();
         for (name, address) in &seeds {
             if let Some(other) = owners.insert(address, name) {
@@ -75,6 +77,7 @@ impl SeedSources {
             problems
                 .push(format!("{source}: {} nodes exceed the limit of {SEEDS_MAX}", seeds.len()));
         }
+
         if problems.is_empty() { Ok(seeds) } else { Err(Problems(problems)) }
     }
 }

@@ -92,20 +92,24 @@ async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
                        start it again with this version";
         return Err(Failure::new(Exit::Unavailable, message));
     }
+
     let plan = load(root)?;
     let client = StatusClient::new(&plan.ca())?;
     reject_old_nodes(&plan, &client).await?;
+
     let choice = choose(root, args.zone.as_ref(), args.dry_run)?;
     let node = &choice.node;
     if args.dry_run {
         show(&choice, None, None, args);
         return Ok(());
     }
+
     if choice.resumed {
         output::progress(format_args!("{}: resuming an interrupted add-node", node.name));
     } else {
         output::progress(format_args!("{}: added, logging to {}", node.name, node.log.display()));
     }
+
     let member = if args.no_wait { None } else { Some(joined(&plan, node, &client).await?) };
     let started = started(root, node).await?;
     disk::file::remove_if_present(&node.adding())?;
@@ -175,18 +179,22 @@ fn choose(root: &Path, zone: Option<&Zone>, dry_run: bool) -> Result<Choice, Fai
     if zone.is_some() && roster.is_below(version::ZONES) {
         return Err(needs_upgrade("zones"));
     }
+
     let lock = |file| Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
     for node in roster.present(&plan).filter(|node| zone.is_none() || node.zone.as_ref() == zone) {
         if let Some(held) = File::open(node.adding()).ok().and_then(lock) {
             return Ok(Choice { node: node.clone(), resumed: true, _lock: Some(held) });
         }
     }
+
     let added = next(&plan, &roster, zone)?;
     let node = plan.add(added).clone();
     let ca = ca::open(&plan.certificates())?;
     if dry_run {
         return Ok(Choice { node, resumed: false, _lock: None });
     }
+
+    // The marker comes last: `rdb dev` starts the node as soon as it is listed there.
     ca.certify_node(&node.name)?;
     let held = lock(File::create(node.adding()).or_fault("create file", &node.adding())?);
     plan.marker.store(root)?;
@@ -205,10 +213,12 @@ fn next(plan: &Plan, roster: &Roster, zone: Option<&Zone>) -> Result<Added, Fail
              remove one with `rdbctl node drain NAME` and `rdbctl node remove NAME`"
         )));
     }
+
     let is_new = |name: String| {
         !(seeds.contains_key(&name) || roster.is_removed(&name) || plan.root.join(name).exists())
     };
     let number = (0..u16::MAX).find(|number| is_new(node_name(*number)));
+
     let mut taken: Vec<_> = plan.nodes.iter().flat_map(NodePlan::ports).collect();
     taken.extend(etcd::port(plan));
     taken.extend(seeds.values().filter_map(|peer| peer.rsplit_once(':')?.1.parse::<u16>().ok()));
@@ -282,6 +292,7 @@ fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, ar
     let https = node.url();
     let peer = node.peer();
     let data = node.data.display();
+
     if args.output == OutputFormat::Json {
         let shown = json!({
             "name": name,
@@ -299,6 +310,7 @@ fn show(choice: &Choice, started: Option<&NodeReport>, member: Option<&Node>, ar
         });
         return output::data(format_args!("{shown:#}"));
     }
+
     let what = match member {
         Some(member) => format!("{name} has joined as node {}, {}", member.node_id, member.state),
         None if !args.dry_run => format!("{name} has started and is joining the cluster"),

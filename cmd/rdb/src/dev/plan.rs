@@ -73,6 +73,7 @@ impl Plan {
                 Failure::usage(format!("{error}\nhint: {hint}"))
             })?;
         }
+
         let first = Marker { nodes: args.nodes.unwrap_or(DEFAULT.nodes), ..DEFAULT };
         let earlier = earlier.cloned().unwrap_or(first);
         let marker = Marker {
@@ -85,6 +86,7 @@ impl Plan {
             ..earlier
         };
         check_ports(marker.https_port, marker.peer_port, marker.nodes)?;
+
         let has_other_program = args.program.is_some();
         let plan = Self { has_other_program, ..Self::new(root, marker, program(args)?) };
         if let Some(port) = etcd::port(&plan).filter(|port| plan.uses(*port)) {

@@ -45,9 +45,11 @@ impl Roster {
         if stamps == self.stamps {
             return;
         }
+
         self.stamps = stamps;
         let read = files.filter_map(|(node, path)| Some((node.name.clone(), adopted(&path)?)));
         self.identities = read.collect();
+
         // Prefer the cluster that most directories belong to, in case one is from another cluster.
         let all = || self.identities.values();
         let cluster_size =

@@ -141,6 +141,7 @@ fn values(
     let listen = |port| Value::Address((std::net::Ipv4Addr::LOCALHOST, port).into());
     let mut seeds = seeds(plan, roster, vec![format!("{}={}", node.name, node.peer())]);
     seeds.sort();
+
     let mut values: BTreeMap<String, Value> = [
         (setting::NODE_NAME, Value::Text(node.name.clone())),
         (setting::NODE_DATA_DIR, path(&node.data)),
@@ -158,6 +159,7 @@ fn values(
     ]
     .map(|(setting, value)| (setting.name(), value))
     .into();
+
     if let Some(zone) = &node.zone {
         values.insert(setting::NODE_ZONE.name(), Value::Text(zone.to_string()));
     }
@@ -167,6 +169,7 @@ fn values(
             .map(|member| format!("{}=localhost:{}", member.name, member.https_port));
         values.insert(setting::HTTPS_ADVERTISED.name(), Value::List(named.collect()));
     }
+
     let mut stores: Vec<_> = etcd::port(plan).map(etcd::url).into_iter().collect();
     for given in &plan.marker.set {
         match parse(given).map_err(Failure::usage)? {
@@ -181,6 +184,7 @@ fn values(
             }
         }
     }
+
     // The nodes share a machine, so only one of them can have these ports.
     if !stores.is_empty() && roster.present(plan).next() == Some(node) {
         values.insert(setting::ETCD_LISTEN.name(), Value::List(stores));

@@ -83,6 +83,7 @@ pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
     };
     let groups = groups(&statuses);
     let leaderless: Vec<_> = groups.iter().copied().filter(|gid| !led(*gid)).collect();
+
     let knows_leaders = |status: &Status| {
         status.groups.iter().all(|group| group.leader.is_some() || !groups.contains(&group.gid))
     };
@@ -92,6 +93,7 @@ pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
         |status: &Option<Status>| status.as_ref().is_some_and(|s| s.ready && knows_leaders(s));
     let all_ready =
         serving && running.iter().zip(responses).all(|(runs, status)| !runs || good(status));
+
     let all_respond = running.iter().zip(responses).all(|(runs, status)| !runs || status.is_some());
     let no_cluster = all_respond && statuses.iter().all(|status| status.cluster_id.is_empty());
     let text = describe(responses.len(), &statuses, ready, &leaderless);

@@ -87,6 +87,7 @@ impl Supervisor {
     ) -> Result<Exit, Failure> {
         let mut signals = StopSignals::listen();
         self.adopt_and_check_ports().await?;
+
         let up = async {
             self.start(is_new, restore)?;
             if restore.is_some() {
@@ -107,6 +108,7 @@ impl Supervisor {
             self.stop(&mut signals).await;
             return Err(error);
         }
+
         self.watch(&mut signals).await;
         self.stop(&mut signals).await;
         disk::file::remove_if_present(&report_file(&self.plan.root))?;
@@ -159,9 +161,11 @@ impl Supervisor {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
+
         if status.is_some_and(|status| status.success()) {
             return first.start(false, None);
         }
+
         let code = status.and_then(|status| status.code());
         let exit = code.and_then(exit::find).map_or(Exit::Failure, |(exit, _)| exit);
         let root = self.plan.root.display();
@@ -175,6 +179,7 @@ impl Supervisor {
         let start = Instant::now();
         let mut serving_since = None;
         let mut progress = output::progress_lines();
+
         loop {
             self.report_changes();
             let polled_at = Instant::now();
@@ -184,6 +189,7 @@ impl Supervisor {
             {
                 self.cluster_id.clone_from(&status.cluster_id);
             }
+
             let running: Vec<_> = self.present().map(Node::is_running).collect();
             let readiness = status::assess(&running, &responses);
             if readiness.all_ready {
@@ -195,6 +201,7 @@ impl Supervisor {
                 output::warning(format_args!("the cluster is only partly up: {}", readiness.text));
                 return Ok(());
             }
+
             self.check_startup(&readiness, &running, start.elapsed() > timeout)?;
             progress.update(&format!("waiting: {}", readiness.text));
             // Many nodes on few cores need most of the CPU time for their elections.
@@ -219,6 +226,7 @@ impl Supervisor {
         } else {
             return Ok(());
         };
+
         let root = self.plan.root.display();
         let message = format!(
             "{reason}\nhint: see the logs in {root}/node-*.log; use --timeout to wait longer, or \
@@ -277,6 +285,7 @@ impl Supervisor {
         let mut terminated = BTreeSet::new();
         let mut killed = BTreeSet::new();
         let mut idle_polls = 0;
+
         // Require two idle polls in a row, so that a node that is still starting is not missed.
         while idle_polls < 2 {
             idle_polls += 1;
@@ -291,6 +300,7 @@ impl Supervisor {
                 if !node.is_running() && node.adopt().is_none() {
                     continue;
                 }
+
                 idle_polls = 0;
                 let name = &node.plan.name;
                 let pid = node.pid;
@@ -302,6 +312,7 @@ impl Supervisor {
                     process::send(pid, Signal::SIGKILL);
                 }
             }
+
             if start.elapsed() > STOP_TIMEOUT + KILL_TIMEOUT {
                 output::warning("some nodes are still running after SIGKILL; giving up");
                 return;
@@ -322,6 +333,7 @@ impl Supervisor {
         if self.roster.seeds(&self.plan) != before {
             settings::update_seeds(&self.plan, &self.roster).unwrap_or_else(output::warning);
         }
+
         for (node, end) in self.nodes.iter_mut().zip(ends) {
             let name = &node.plan.name;
             node.id = self.roster.id(name).unwrap_or(node.id);
@@ -329,6 +341,7 @@ impl Supervisor {
             if removed && before.contains_key(name) {
                 node.print(&format!("was removed; you can delete {}", node.plan.data.display()));
             }
+
             match end {
                 Some(end) if removed => {
                     node.print(&format!("pid {} exited: {}", node.pid, describe(end)));
@@ -336,6 +349,7 @@ impl Supervisor {
                 Some(end) => node.report_death(end),
                 None => {}
             }
+
             if !node.is_running()
                 && let Some(pid) = node.adopt()
             {
@@ -421,6 +435,7 @@ fn spawn(
         .open(&plan.log)
         .or_fault("open log file", &plan.log)?;
     let errors = log.try_clone().or_fault("open log file", &plan.log)?;
+
     let (program, args) = plan.command.split_first().expect("a command has a program");
     let mut command = Command::new(program);
     match restore {
@@ -432,6 +447,7 @@ fn spawn(
         None => command.args(args).stdout(log).stderr(errors),
     };
     command.stdin(Stdio::null()).process_group(0);
+
     command.env_remove(FILE_VARIABLE);
     for setting in setting::ALL {
         command.env_remove(setting.variable());
@@ -441,6 +457,7 @@ fn spawn(
         // in the file, because later starts must wait.
         command.env(setting::CLUSTER_FOUNDING_DELAY.variable(), "0s");
     }
+
     command.spawn().map_err(Failure::cannot("start a node"))
 }
 

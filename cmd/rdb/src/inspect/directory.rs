@@ -67,6 +67,7 @@ impl Directory {
             Err(fault) => findings.fault("identity", None, &fault),
         }
         findings.add(table);
+
         match recorded.map(serde_json::from_value) {
             Some(Ok(recorded)) => topology::show(&recorded, self, findings),
             Some(Err(error)) => findings.problem("identity", None, error),

@@ -134,6 +134,7 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             }
         });
     }
+
     let Command { header, action } = Command::decode(encoded.clone())?;
     let shard = header.shard;
     let collection = header.collection;

@@ -27,6 +27,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
         if !has_state && found.entries == 0 && found.purged.is_none() && found.committed.is_none() {
             return Ok(());
         }
+
         let purged = index(gid, found.purged, findings);
         let committed = index(gid, found.committed, findings);
         table.add([
@@ -69,6 +70,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
         &["group", "index", "term", "node", "time_ms", "kind", "commands", "bytes", "detail"];
     let mut table = Table::new("entries", columns);
     let mut cut = Table::new("continue", &["group", "from"]);
+
     with_log(directory, findings, |log, gid, findings| {
         let mut shown = 0;
         log.records(gid, args.from..u64::MAX, &mut |record| {
@@ -77,12 +79,14 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
                 return ControlFlow::Break(());
             }
             shown += 1;
+
             let body = record.body.map_err(|bad| bad.to_string());
             let described = body.and_then(|body| entry::describe(gid, body));
             let described = described.unwrap_or_else(|error| {
                 findings.problem(PART, Some(gid.0), format!("entry {}: {error}", record.index));
                 entry::Described { kind: "bad", detail: error, ..entry::Described::default() }
             });
+
             table.add([
                 gid.0.into(),
                 record.index.into(),
@@ -97,6 +101,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
             ControlFlow::Continue(())
         })
     });
+
     findings.add(table);
     if !cut.is_empty() {
         findings.add(cut);
@@ -107,6 +112,7 @@ pub fn entries(directory: &Directory, args: &InspectArgs, findings: &mut Finding
 pub fn verify(directory: &Directory, findings: &mut Findings) {
     let mut table = Table::new("verified log", &["groups", "entries", "bytes", "problems"]);
     let Some(log) = open(directory, findings) else { return };
+
     let verified = log.verify(&mut |problem| {
         if directory.selects(problem.gid) {
             findings.problem(PART, Some(problem.gid.0), problem);
@@ -121,6 +127,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         ]),
         Err(fault) => findings.fault(PART, None, &fault),
     }
+
     each(&log, directory, findings, |log, gid, findings| {
         log.records(gid, 0..u64::MAX, &mut |record| {
             // Records with a bad checksum were already reported above.

@@ -21,6 +21,7 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
             owned.to_string().into(),
         ]);
     }
+
     let mut moves = Table::new("moves", &["id", "from", "to", "committed", "finished", "shards"]);
     for (id, transfer) in &meta.sharding.moves {
         moves.add([
@@ -32,6 +33,7 @@ pub fn show(meta: &MetaState, findings: &mut Findings) {
             transfer.shards.to_string().into(),
         ]);
     }
+
     [shards, moves].into_iter().for_each(|table| findings.add(table));
 }
 

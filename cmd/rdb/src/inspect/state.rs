@@ -39,6 +39,7 @@ pub fn groups(directory: &Directory, findings: &mut Findings) {
 /// Adds sizes, members, tables and collections, without reading any stored rows.
 pub fn details(directory: &Directory, findings: &mut Findings) {
     groups(directory, findings);
+
     let mut sizes = Table::new(
         "environments",
         &["group", "cluster", "group_time_ms", "used_bytes", "file_bytes", "incarnation"],
@@ -48,12 +49,14 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
     let mut collections =
         Table::new("collections", &["name", "id", "dropping", "indexed", "layout", "history"]);
     let mut system = Table::new("system rows", &["group", "collection", "kind", "rows", "bytes"]);
+
     each(directory, Depth::Summary, findings, |gid, report, findings| {
         let Some(environment) = &report.environment else { return };
         if let Some(meta) = &environment.meta {
             topology::show(&meta.topology, directory, findings);
             sharding::show(meta, findings);
         }
+
         sizes.add([
             gid.0.into(),
             environment.cluster.map(|cluster| cluster.to_string()).into(),
@@ -62,6 +65,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
             environment.file_bytes.into(),
             report.marker.as_ref().map(|marker| marker.incarnation.to_string()).into(),
         ]);
+
         for (id, member) in environment.membership.nodes() {
             members.add([
                 gid.0.into(),
@@ -70,6 +74,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
                 member.peer.as_str().into(),
             ]);
         }
+
         for table in &environment.tables {
             tables.add([
                 gid.0.into(),
@@ -79,6 +84,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
                 table.bytes.into(),
             ]);
         }
+
         add_system_rows(&mut system, gid, environment);
         let catalogue = environment.meta.iter().flat_map(|meta| meta.collections.iter());
         for (name, collection) in catalogue {
@@ -92,6 +98,7 @@ pub fn details(directory: &Directory, findings: &mut Findings) {
             ]);
         }
     });
+
     [sizes, members, tables, collections, system].into_iter().for_each(|table| findings.add(table));
 }
 
@@ -128,6 +135,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         let Some(scrub) = environment.and_then(|environment| environment.scrub.as_ref()) else {
             return;
         };
+
         for described in &scrub.described {
             findings.problem(PART, Some(gid.0), described);
         }
@@ -135,6 +143,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
         if unlisted > 0 {
             findings.problem(PART, Some(gid.0), format!("{unlisted} more problems are not listed"));
         }
+
         let size = environment.and_then(user_rows);
         table.add([
             gid.0.into(),
@@ -145,6 +154,7 @@ pub fn verify(directory: &Directory, findings: &mut Findings) {
             scrub.problems.into(),
         ]);
     });
+
     findings.add(table);
     snapshots(directory, Depth::Verify, findings);
 }

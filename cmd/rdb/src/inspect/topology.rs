@@ -24,6 +24,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
         json!(topology.leader_zone),
         topology.auto_groups.into(),
     ]);
+
     let mut nodes = Table::new("nodes", &["id", "name", "peer", "state", "incarnation", "zone"]);
     for (id, node) in &topology.nodes {
         nodes.add([
@@ -35,6 +36,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             json!(node.zone),
         ]);
     }
+
     let mut groups = Table::new("groups", &["group", "life", "size", "dedicated"]);
     let columns = &["group", "node", "phase", "stay", "votes", "shall_vote"];
     let mut replicas = Table::new("replicas", columns);
@@ -56,6 +58,7 @@ pub fn show(topology: &Topology, directory: &Directory, findings: &mut Findings)
             ]);
         }
     }
+
     [cluster, nodes, groups, replicas].into_iter().for_each(|table| findings.add(table));
 }
 

@@ -28,6 +28,7 @@ pub(super) async fn follow(
         tracing::error!("cannot listen for SIGHUP; restart the node to load renewed certificates");
         return;
     };
+
     loop {
         tokio::select! {
             _ = hangup.recv() => {}

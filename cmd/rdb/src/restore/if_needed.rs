@@ -36,6 +36,7 @@ pub(crate) fn run(
         output::progress(format_args!("nothing to restore: only {first} restores the backup"));
         return Ok(Exit::Success);
     }
+
     let state = runtime::current_thread()?.block_on(cluster_state(&config))?;
     match state {
         ClusterState::Exists => {
@@ -45,6 +46,7 @@ pub(crate) fn run(
         ClusterState::Restoring(backup) => args.resumed = Some(backup),
         ClusterState::Missing => {}
     }
+
     let source = super::resolve(source, &args, config.s3.clone())?;
     if args.resumed.is_none() {
         reject_outdated(&config, &source, ignored)?;

@@ -25,10 +25,12 @@ pub(super) fn settings(check: &mut Checker<'_>, data: &Path) -> Option<Backup> {
         keep_daily: kept(check, &setting::BACKUP_KEEP_DAILY, 0),
     };
     let retention = check.is_on(&setting::BACKUP_PRUNE).then_some(retention);
+
     let recipients = recipients(check);
     if let Err(error) = Encryptor::new(std::io::sink(), &recipients) {
         check.reject(&setting::BACKUP_RECIPIENTS, &error.to_string());
     }
+
     let s3 = s3(check);
     let to = match check.optional(&setting::BACKUP_TO, path) {
         Some(directory) => Location::Path(directory),
@@ -46,6 +48,7 @@ pub(super) fn settings(check: &mut Checker<'_>, data: &Path) -> Option<Backup> {
             }
         }
     }
+
     Some(Backup { to, s3, periods, retention, recipients })
 }
 

@@ -27,6 +27,7 @@ pub(super) fn options(check: &mut Checker<'_>, groups: u32) -> raft::StorageOpti
         );
         check.reject(&setting::STORAGE_SCRUB_WINDOW, &reason);
     }
+
     let log_bytes = check.number(&setting::STORAGE_SNAPSHOT_LOG_BYTES);
     // The map holds a log for each data group and one for the meta group.
     let log_bytes_max = map / LOGS_PER_MAP;
@@ -44,6 +45,7 @@ pub(super) fn options(check: &mut Checker<'_>, groups: u32) -> raft::StorageOpti
     if disk_millionths == 0 {
         check.reject(&setting::STORAGE_SNAPSHOT_DISK_FRACTION, "must be greater than 0%");
     }
+
     let page_bytes = platform::machine::page_bytes() as u64;
     let storage = raft::StorageOptions {
         map_bytes: usize::try_from(map.next_multiple_of(page_bytes)).unwrap_or(usize::MAX),
