@@ -16,6 +16,7 @@ use crate::exit::{Exit, Failure};
 use crate::signals::StopSignals;
 use crate::{output, runtime};
 use ca::Ca;
+use leaf::Holder;
 
 /// A node takes up to five seconds to load a renewed certificate.
 const LIFETIME_MIN: Duration = Duration::from_secs(30);
@@ -107,8 +108,8 @@ fn issue(args: &CertsArgs) -> Result<(), Failure> {
 
     for (role, name) in [(ROLE_NODE, &args.node), (ROLE_ADMIN, &args.admin)] {
         let Some(name) = name else { continue };
-        let key = leaf::generate_key()?;
-        let chain = ca.sign(leaf::params(name, role, &args.host)?, &key, args.lifetime)?;
+        let holder = Holder { name, role, node_hosts: &args.host };
+        let (key, chain) = ca.issue(&holder, args.lifetime)?;
         // Nobody watches a renewal, and the other nodes do not trust a new CA yet either.
         if trusted_before.as_ref().is_some_and(|trusted| ca::verify(&chain, trusted).is_err()) {
             return Err(Failure::usage(

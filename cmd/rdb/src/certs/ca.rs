@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use certificates::chain;
-use rcgen::{CertificateParams, Issuer, KeyPair, SignatureAlgorithm};
+use rcgen::{Issuer, KeyPair, SignatureAlgorithm};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -16,6 +16,7 @@ use rustls::sign::Signer;
 use rustls::{RootCertStore, SignatureScheme};
 use x509_parser::time::ASN1Time;
 
+use crate::certs::leaf::{self, Holder};
 use crate::exit::Failure;
 
 /// A CA whose key is loaded.
@@ -80,27 +81,26 @@ impl Ca {
     }
 
     /// Issues a certificate that expires after `lifetime` or with the CA, whichever comes first.
-    /// Returns it in PEM, followed by the chain of an intermediate CA.
-    pub(super) fn sign(
+    /// Returns its new key, and the certificate in PEM with the chain of an intermediate CA.
+    pub(super) fn issue(
         &self,
-        mut params: CertificateParams,
-        key: &KeyPair,
+        holder: &Holder<'_>,
         lifetime: Option<Duration>,
-    ) -> Result<String, Failure> {
+    ) -> Result<(KeyPair, String), Failure> {
         let ca_end = SystemTime::from(self.expiry.to_datetime());
         let own_end = lifetime.and_then(|lifetime| SystemTime::now().checked_add(lifetime));
-        params.not_after = own_end.map_or(ca_end, |end| end.min(ca_end)).into();
-        let leaf = params.signed_by(key, &self.issuer)?;
+        let expiry = own_end.map_or(ca_end, |end| end.min(ca_end));
+        let (key, certificate) = leaf::issue(holder, &self.issuer, expiry)?;
 
-        let mut pem = leaf.pem();
-        pem.extend(chain::to_send(leaf.der(), &self.known_cas).iter().map(to_pem));
+        let mut pem = certificate.pem();
+        pem.extend(chain::to_send(certificate.der(), &self.known_cas).iter().map(to_pem));
         verify(&pem, &self.bundle).map_err(|error| {
             Failure::usage(format!(
                 "nodes would reject the certificate: {error}\n\
                  hint: --ca-key must belong to the first certificate in --ca-cert"
             ))
         })?;
-        Ok(pem)
+        Ok((key, pem))
     }
 }
 

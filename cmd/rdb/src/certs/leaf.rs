@@ -1,4 +1,4 @@
-//! The contents and the files of a certificate that `rdb certs` or `rdb dev` issues.
+//! Signs and stores the certificates that `rdb certs` and `rdb dev` issue.
 
 use std::fs;
 use std::io::Write;
@@ -9,22 +9,40 @@ use std::time::{Duration, SystemTime};
 use certificates::subject::ROLE_NODE;
 use disk::Fault;
 use disk::fault::OrFault;
-use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose};
+use rcgen::{
+    Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, SigningKey,
+};
 
 /// How long before its creation a certificate becomes valid, because clocks differ.
 pub(crate) const BACKDATED: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The holder of a certificate.
+pub(crate) struct Holder<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) role: &'a str,
+    /// Further DNS names and IP addresses, which only a node gets.
+    pub(crate) node_hosts: &'a [String],
+}
+
+/// Generates a key for the holder, and signs its certificate.
+pub(crate) fn issue(
+    holder: &Holder<'_>,
+    issuer: &Issuer<'_, impl SigningKey>,
+    expiry: SystemTime,
+) -> Result<(KeyPair, Certificate), rcgen::Error> {
+    let key = generate_key()?;
+    let certificate = params(holder, expiry)?.signed_by(&key, issuer)?;
+    Ok((key, certificate))
+}
 
 /// Generates a private key.
 pub(crate) fn generate_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
-/// Describes a certificate, except for its expiry. Only a node gets `node_hosts` as further names.
-pub(crate) fn params(
-    name: &str,
-    role: &str,
-    node_hosts: &[String],
-) -> Result<CertificateParams, rcgen::Error> {
+fn params(holder: &Holder<'_>, expiry: SystemTime) -> Result<CertificateParams, rcgen::Error> {
+    let Holder { name, role, node_hosts } = *holder;
     let mut hosts = vec![name.to_owned()];
     let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     if role == ROLE_NODE {
@@ -32,6 +50,7 @@ pub(crate) fn params(
         hosts.extend_from_slice(node_hosts);
         usages.insert(0, ExtendedKeyUsagePurpose::ServerAuth);
     }
+
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, name);
     params.distinguished_name.push(DnType::OrganizationalUnitName, role);
@@ -40,6 +59,7 @@ pub(crate) fn params(
     params.extended_key_usages = usages;
     params.use_authority_key_identifier_extension = true;
     params.not_before = (SystemTime::now() - BACKDATED).into();
+    params.not_after = expiry.into();
     Ok(params)
 }
 

@@ -16,7 +16,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::certs::leaf::{self, BACKDATED, store};
+use crate::certs::leaf::{self, BACKDATED, Holder, store};
 use crate::exit::Failure;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -42,10 +42,9 @@ impl Ca {
     }
 
     fn certify(&self, name: &str, role: &str) -> Result<(), Failure> {
-        let key = leaf::generate_key()?;
-        let mut params = leaf::params(name, role, &[])?;
-        params.not_after = (SystemTime::now() + DAY * LEAF_DAYS).into();
-        let certificate = params.signed_by(&key, &self.issuer)?;
+        let holder = Holder { name, role, node_hosts: &[] };
+        let expiry = SystemTime::now() + DAY * LEAF_DAYS;
+        let (key, certificate) = leaf::issue(&holder, &self.issuer, expiry)?;
         Ok(store(&self.directory, name, &key.serialize_pem(), &certificate.pem())?)
     }
 }
