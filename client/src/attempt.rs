@@ -170,8 +170,13 @@ fn cause(error: &reqwest::Error) -> String {
 impl Failed {
     /// Creates a failure without an HTTP status.
     pub(crate) fn new(trouble: Trouble, code: &str, message: &str) -> Self {
-        let (code, message) = (code.to_owned(), message.to_owned());
-        Self { trouble, status: 0, code, message, retry_after: None }
+        Self {
+            trouble,
+            status: 0,
+            code: code.to_owned(),
+            message: message.to_owned(),
+            retry_after: None,
+        }
     }
 
     /// Creates the failure for a response that cannot be parsed.

@@ -267,7 +267,8 @@ impl Client {
         body: impl FnOnce(TokenHash) -> Value,
     ) -> Result<NewToken, Error> {
         let token = Token::secret(rand::random());
-        let (hash, path) = (TokenHash::of(&token), ["auth", route]);
+        let hash = TokenHash::of(&token);
+        let path = ["auth", route];
         let request =
             RestRequest { body: body(hash), code, ..RestRequest::new(route, Method::POST, &path) };
         Ok(NewToken { id: hash.id(), token, changed: self.manage(request).await? })

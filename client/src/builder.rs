@@ -265,7 +265,7 @@ impl Builder {
             .tcp_nodelay(true)
             .redirect(Redirects::none())
             .default_headers(
-                self.settings.bearer.iter().map(|it| (AUTHORIZATION, it.clone())).collect(),
+                self.settings.bearer.iter().map(|bearer| (AUTHORIZATION, bearer.clone())).collect(),
             )
             .no_proxy();
         if let Some(pem) = &self.ca_pem {

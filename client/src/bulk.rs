@@ -106,7 +106,7 @@ impl Client {
     /// in that case.
     pub async fn frames(&self, id: BackupId, spool: Spool, offset: u64) -> Result<Bytes, Error> {
         let [group, node, offset] =
-            [spool.group.into(), spool.node, offset].map(|it| it.to_string());
+            [spool.group.into(), spool.node, offset].map(|number| number.to_string());
         let query = &[("group", &*group), ("node", &node), ("offset", &offset)];
         let path = ["backups", &id.to_string()];
         let frames =

@@ -336,15 +336,17 @@ impl Client {
             consistency: Some(STALE),
             ..Payload::default()
         };
-        let (shared, body) = (&*self.shared, Request { action: "get", payload }.json());
+        let shared = &*self.shared;
+        let body = Request { action: "get", payload }.json();
         let post =
             |url| command(shared.http.post(url), &body, &random_key(), shared.attempt_timeout());
-        let all =
-            shared.broadcast("get", post, |it| match classify(it.status, &it.headers, &it.body) {
+        let all = shared.broadcast("get", post, |received| {
+            match classify(received.status, &received.headers, &received.body) {
                 Attempt::Success(response) => Ok(Ok(Located::of(response))),
                 Attempt::Mismatch(_) => Err(Failed::garbled("unexpected conflict for a read")),
                 Attempt::Failed(failed) => Err(failed),
-            });
+            }
+        });
         all.await.map(|(endpoint, located)| Held { endpoint, located }).collect()
     }
 

@@ -90,11 +90,16 @@ impl Client {
         dry_run: bool,
     ) -> Result<AdminResponse, Error> {
         let op = request.op();
-        let mut query = Vec::from_iter(dry_run.then_some(("dry_run", "true")));
+        let mut query = Vec::new();
+        if dry_run {
+            query.push(("dry_run", "true"));
+        }
         if let AdminOp::RemoveGroup { last: Some(id), .. } = op {
             query.extend([("last", "true"), ("confirm", id)]);
         }
-        query.extend(matches!(op, AdminOp::Shrink(_)).then_some(("shrink", "true")));
+        if matches!(op, AdminOp::Shrink(_)) {
+            query.push(("shrink", "true"));
+        }
         let (what, method, path): (_, _, &[&str]) = match op {
             AdminOp::Drain(name) | AdminOp::Shrink(name) => {
                 ("drain", Method::POST, &["nodes", name, "drain"])

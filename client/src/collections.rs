@@ -147,7 +147,8 @@ impl Client {
 
     /// Replaces a collection's history setting.
     pub async fn set_history(&self, collection: &str, history: History) -> Result<(), Error> {
-        let (path, body) = (["collections", collection], json!({"history": history.limits}));
+        let path = ["collections", collection];
+        let body = json!({"history": history.limits});
         let request = RestRequest::new("set history", Method::PATCH, &path);
         self.send(RestRequest { body, ..request }).await.map(drop)
     }
@@ -183,7 +184,8 @@ impl Client {
 
     /// Discards the history of an ordered collection before `revision`.
     pub async fn compact(&self, collection: &str, revision: u64) -> Result<(), Error> {
-        let (path, body) = (["collections", collection, "compact"], json!({"revision": revision}));
+        let path = ["collections", collection, "compact"];
+        let body = json!({"revision": revision});
         let request = RestRequest::new("compact", Method::POST, &path).ordered(collection);
         self.send(RestRequest { body, ..request }).await.map(drop)
     }

@@ -117,7 +117,7 @@ struct WirePrefix {
 
 fn prefixes<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Bytes>, D::Error> {
     let all = Vec::<WirePrefix>::deserialize(json)?.into_iter();
-    all.map(|it| it.encoding.decode(it.prefix).map_err(serde::de::Error::custom)).collect()
+    all.map(|wire| wire.encoding.decode(wire.prefix).map_err(serde::de::Error::custom)).collect()
 }
 
 impl Encoding {
@@ -134,7 +134,8 @@ impl TryFrom<WireRow> for Entry {
 
     fn try_from(row: WireRow) -> Result<Self, Self::Error> {
         let WireRow { key, value, encoding, version, ttl_ms, lease, created, writes } = row;
-        let (key, value) = (encoding.decode(key)?, encoding.decode(value)?);
+        let key = encoding.decode(key)?;
+        let value = encoding.decode(value)?;
         let ttl = ttl_ms.map(Duration::from_millis);
         Ok(Self { key, value, version, ttl, lease, created, writes })
     }
@@ -185,7 +186,8 @@ impl Client {
         payload: Payload<'r>,
     ) -> Result<Option<Entry>, Error> {
         let response = self.read("get", collection, payload).await?;
-        let (key, value) = (Bytes::from(response.body.key), response.body.value.into());
+        let key = Bytes::from(response.body.key);
+        let value = response.body.value.into();
         Ok((!key.is_empty()).then_some(Entry { key, value, ..response.attributes }))
     }
 

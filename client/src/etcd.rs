@@ -38,12 +38,13 @@ impl Client {
         if_version: Option<u64>,
     ) -> Result<bool, Error> {
         let key = STANDARD.encode(key);
-        let compare = Vec::from_iter(if_version.map(|version| {
+        let compare = if_version.map(|version| {
             let version = version.to_string();
             json!({"key": key, "target": "MOD", "result": "EQUAL", "mod_revision": version})
-        }));
+        });
         let put = json!({"key": key, "value": STANDARD.encode(value)});
-        let body = json!({"compare": compare, "success": [{"request_put": put}]}).to_string();
+        let body =
+            json!({"compare": compare.as_slice(), "success": [{"request_put": put}]}).to_string();
         let store = utf8_percent_encode(collection, RESERVED).to_string();
         let build = |mut url: Url, id: &str, timeout| {
             url.set_path("/v3/kv/txn");

@@ -44,18 +44,22 @@ pub(crate) struct Shared {
 impl Client {
     /// Sends a request to `/command`, with retries. `reads` is true if it changes nothing.
     pub(crate) async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Response, Error> {
-        let (shared, body) = (&*self.shared, request.json());
+        let shared = &*self.shared;
+        let body = request.json();
         let post = |url, key: &str, timeout| command(shared.http.post(url), &body, key, timeout);
-        let read = |endpoint, it: Received| match classify(it.status, &it.headers, &it.body) {
-            Attempt::Success(response) => {
-                shared.record_response(endpoint, &request.payload, &response);
-                Ok(Ok(response))
+        let read = |endpoint, received: Received| {
+            let attempt = classify(received.status, &received.headers, &received.body);
+            match attempt {
+                Attempt::Success(response) => {
+                    shared.record_response(endpoint, &request.payload, &response);
+                    Ok(Ok(response))
+                }
+                Attempt::Mismatch(response) => {
+                    shared.record_response(endpoint, &request.payload, &response);
+                    Ok(Err(Error::Conflict { present: response.row() }))
+                }
+                Attempt::Failed(failed) => Err(failed),
             }
-            Attempt::Mismatch(response) => {
-                shared.record_response(endpoint, &request.payload, &response);
-                Ok(Err(Error::Conflict { present: response.row() }))
-            }
-            Attempt::Failed(failed) => Err(failed),
         };
         self.retry(request.action, reads, shared.endpoint(&request.payload), post, read).await
     }
@@ -116,7 +120,8 @@ impl Client {
             shared.leaders.lost(endpoint);
             // Never reset: rejecting a later attempt does not undo an earlier one (E2).
             unknown |= !reads && failed.trouble.applied() == Applied::Unknown;
-            let (policy, progress) = (shared.settings.policy, shared.progress(attempts, deadline));
+            let policy = shared.settings.policy;
+            let progress = shared.progress(attempts, deadline);
             let again = match policy.decide_with(failed.trouble, failed.retry_after, progress) {
                 Decision::Again(pause) => shared.budget.lock().spend().then_some(pause),
                 Decision::GiveUp => None,

@@ -85,12 +85,15 @@ impl Feed {
     /// Returns the next message. The first one must arrive within the client's timeout.
     pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
         let shared = std::sync::Arc::clone(&self.client.shared);
-        let (deadline, policy) = (Instant::now() + shared.settings.timeout, shared.settings.policy);
-        let (mut attempts, mut errors) = (0_u32, ErrorHistory::default());
+        let deadline = Instant::now() + shared.settings.timeout;
+        let policy = shared.settings.policy;
+        let mut attempts = 0_u32;
+        let mut errors = ErrorHistory::default();
         loop {
-            let limit = match self.is_established {
-                true => SILENCE_MAX,
-                false => deadline.saturating_duration_since(Instant::now()).min(SILENCE_MAX),
+            let limit = if self.is_established {
+                SILENCE_MAX
+            } else {
+                deadline.saturating_duration_since(Instant::now()).min(SILENCE_MAX)
             };
             let failed = match self.attempt(&mut errors, limit).await {
                 Ok(message) => {
@@ -144,7 +147,7 @@ impl Feed {
         limit: Duration,
     ) -> Result<Connection, Failed> {
         let shared = &*self.client.shared;
-        let path = Vec::from_iter(self.path.iter().map(String::as_str));
+        let path: Vec<_> = self.path.iter().map(String::as_str).collect();
         let mut url = at(shared.url(self.endpoint), &path);
         let cursor = self.cursor.as_ref().map(|cursor| parameter("cursor", cursor.as_bytes()));
         url.set_query(Some(&format!("{}{}", self.query, cursor.unwrap_or_default())));

@@ -56,7 +56,9 @@ impl Client {
             Probe::Live => "/livez",
             Probe::Ready => "/readyz?verbose",
         };
-        let read = |it: Received| Ok(checkup(it.status, &String::from_utf8_lossy(&it.body)));
+        let read = |response: Received| {
+            Ok(checkup(response.status, &String::from_utf8_lossy(&response.body)))
+        };
         let all = self.shared.broadcast_path(Method::GET, path, read);
         all.await.map(|(endpoint, checkup)| Health { endpoint, checkup }).collect()
     }

@@ -112,7 +112,8 @@ impl Kv {
 
     /// Returns the query parameters that select which state a read sees.
     fn read_query(&self, revision: Option<u64>) -> Vec<(&'static str, Bytes)> {
-        let mut query = Vec::from_iter(revision.map(|revision| parameter("revision", revision)));
+        let mut query = Vec::new();
+        query.extend(revision.map(|revision| parameter("revision", revision)));
         query.extend(self.client.stale.then(|| parameter("consistency", STALE)));
         query
     }

@@ -63,7 +63,8 @@ impl Leaders {
     /// Infers a collection's layout from the shard that served one of its keys.
     pub(crate) fn learn_layout(&self, collection: &str, key: &[u8], shard: ShardId) {
         let is_shard_of = |key| api::shard::for_key(collection, key) == shard;
-        let (fits_hashed, fits_ordered) = (is_shard_of(key), is_shard_of(&[]));
+        let fits_hashed = is_shard_of(key);
+        let fits_ordered = is_shard_of(&[]);
         let ordered = &mut self.table.lock().ordered;
         if !fits_ordered {
             ordered.remove(collection);
@@ -92,14 +93,15 @@ impl Leaders {
         let endpoints = || names.iter().zip(&*failed_at);
         let is_usable =
             |failed_at: &Option<Instant>, after| failed_at.is_none_or(|at| at.elapsed() >= after);
-        let found = match names.iter().any(|name| name.as_deref() == Some(leader)) {
-            true => endpoints().position(|(name, failed_at)| {
+        let found = if names.iter().any(|name| name.as_deref() == Some(leader)) {
+            endpoints().position(|(name, failed_at)| {
                 name.as_deref() == Some(leader) && is_usable(failed_at, AVOIDED_FOR)
-            }),
+            })
+        } else {
             // An endpoint that has not responded yet may be the leader, so try it.
-            false => endpoints().position(|(name, failed_at)| {
+            endpoints().position(|(name, failed_at)| {
                 name.is_none() && is_usable(failed_at, UNKNOWN_AVOIDED_FOR)
-            }),
+            })
         };
         if let Some(known) = shards.get_mut(usize::from(shard.0)) {
             *known = found;

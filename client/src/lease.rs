@@ -119,7 +119,8 @@ impl Lease {
     fn start(client: &Client, collection: &str, grant: Grant, sent: Instant) -> Self {
         let ttl = Duration::from_millis(grant.ttl_ms);
         let state = watch::Sender::new(State::ValidUntil(sent + ttl));
-        let (client, collection) = (client.without_key(), collection.to_owned());
+        let client = client.without_key();
+        let collection = collection.to_owned();
         // A node that hangs must leave time to renew at another.
         let renewer = Client { attempt_max: ttl / 3, ..client.clone() };
         let mut tasks = JoinSet::new();
@@ -218,7 +219,8 @@ impl Client {
     /// Returns [`Error::Rejected`] if `ttl` is less than two seconds, or with the code
     /// `needs_ordered` if the collection is hashed.
     pub async fn grant_lease(&self, collection: &str, ttl: Duration) -> Result<Grant, Error> {
-        let (path, ttl_ms) = (["leases", collection], millis(ttl).to_string());
+        let path = ["leases", collection];
+        let ttl_ms = millis(ttl).to_string();
         let request = RestRequest::new("grant lease", Method::POST, &path).ordered(collection);
         self.manage(RestRequest { query: &[("ttl_ms", &ttl_ms)], ..request }).await
     }
@@ -264,7 +266,10 @@ impl Client {
         let request = RestRequest::new("show lease", Method::GET, &path).ordered(collection);
         let Shown { status, keys, encoding } = self.manage(request).await?;
         let keys: Result<_, _> = keys.into_iter().map(|key| encoding.decode(key)).collect();
-        Ok(Details { status, keys: keys.map_err(|it| Error::Garbled { message: it.to_string() })? })
+        Ok(Details {
+            status,
+            keys: keys.map_err(|error| Error::Garbled { message: error.to_string() })?,
+        })
     }
 
     /// Renews a lease, and returns when the acknowledged attempt was sent. The cluster never

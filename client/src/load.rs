@@ -44,8 +44,14 @@ impl Row {
     /// Returns a row without a lease that was written once, at `revision`.
     #[must_use]
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>, revision: u64) -> Self {
-        let (key, value) = (key.into(), value.into());
-        Self { key, value, version: revision, created: revision, writes: 1, lease: None }
+        Self {
+            key: key.into(),
+            value: value.into(),
+            version: revision,
+            created: revision,
+            writes: 1,
+            lease: None,
+        }
     }
 
     fn json(&self) -> Value {
@@ -78,12 +84,12 @@ impl Client {
         leases: &[(LeaseId, Duration)],
     ) -> Result<(), Error> {
         let leases = leases.iter().map(|(id, ttl)| json!({"lease": id, "ttl_ms": millis(*ttl)}));
-        self.load_step(collection, json!({"leases": Value::from_iter(leases)})).await
+        self.load_step(collection, json!({"leases": leases.collect::<Value>()})).await
     }
 
     /// Adds up to [`ITEMS_MAX`] rows, whose leases must have been added before.
     pub async fn load_rows(&self, collection: &str, rows: &[Row]) -> Result<(), Error> {
-        let rows = Value::from_iter(rows.iter().map(Row::json));
+        let rows: Value = rows.iter().map(Row::json).collect();
         self.load_step(collection, json!({"rows": rows})).await
     }
 

@@ -27,7 +27,8 @@ pub struct Held {
 
 impl Located {
     pub(crate) fn of(mut response: Response) -> Self {
-        let (shard, group) = (response.shard, response.group);
+        let shard = response.shard;
+        let group = response.group;
         let served_by = response.served_by.take();
         Self { row: response.row(), shard, group, served_by }
     }

@@ -153,15 +153,20 @@ impl Lock {
     /// Starts checking that the lock's row still exists, which renewals do not reveal.
     fn new(mut claim: Claim, name: &str, acquired: Acquired) -> Self {
         if let Some(lease) = &mut claim.0 {
-            let (client, state) = (lease.client.clone(), lease.state.clone());
-            let (collection, name) = (lease.collection.clone(), name.to_owned());
-            let (interval, token) = (lease.ttl() / 3, acquired.token);
+            let client = lease.client.clone();
+            let state = lease.state.clone();
+            let collection = lease.collection.clone();
+            let name = name.to_owned();
+            let interval = lease.ttl() / 3;
+            let token = acquired.token;
             lease.tasks.spawn(async move {
                 loop {
                     sleep(interval).await;
                     let holder = client.holder(&collection, &name).await;
-                    if holder.is_ok_and(|holder| holder.is_none_or(|it| it.token != token)) {
-                        return state.send_modify(|it| it.advance(State::Lost(Loss::Released)));
+                    if holder.is_ok_and(|holder| holder.is_none_or(|holder| holder.token != token))
+                    {
+                        return state
+                            .send_modify(|state| state.advance(State::Lost(Loss::Released)));
                     }
                 }
             });
@@ -194,13 +199,15 @@ impl Claim {
             token: Option<u64>,
         }
         let Lease { client, collection, .. } = self.lease();
-        let (path, id) = (["locks", collection, name], self.lease().id().to_string());
+        let path = ["locks", collection, name];
+        let id = self.lease().id().to_string();
         let mut query = vec![("lease", id.as_str())];
         query.extend(wait.then_some(("wait", "true")));
         let request = RestRequest::new("lock", Method::POST, &path).ordered(collection);
         let request = RestRequest { query: &query, raw: value, is_repeatable: true, ..request };
         let Queued { key, encoding, token } = client.manage(request).await?;
-        let key = encoding.decode(key).map_err(|it| Error::Garbled { message: it.to_string() })?;
+        let key =
+            encoding.decode(key).map_err(|error| Error::Garbled { message: error.to_string() })?;
         Ok(token.map(|token| Acquired { key, token }))
     }
 

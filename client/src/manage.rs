@@ -121,9 +121,9 @@ impl Client {
     /// Sends a request with retries, and parses the response as JSON.
     pub(crate) async fn manage<T: DeserializeOwned>(
         &self,
-        it: RestRequest<'_>,
+        request: RestRequest<'_>,
     ) -> Result<T, Error> {
-        json(&self.send(it).await?)
+        json(&self.send(request).await?)
     }
 
     /// Gets `path` from all endpoints at once, without retries. Returns the valid responses that
@@ -211,12 +211,15 @@ pub(crate) struct ErrorHistory {
 
 impl ErrorHistory {
     /// Records an error response, and classifies it for the retry policy.
-    pub(crate) fn record(&mut self, it: &Received) -> Failed {
-        let is_old = it.status == StatusCode::NOT_FOUND && !it.headers.contains_key("rdb-applied");
-        let node = it.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
+    pub(crate) fn record(&mut self, response: &Received) -> Failed {
+        let is_old = response.status == StatusCode::NOT_FOUND
+            && !response.headers.contains_key("rdb-applied");
+        let node = response.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
         let Some(node) = node.filter(|_| is_old) else {
-            let mut failed =
-                self.last.insert(parse_error(it.status, &it.headers, &it.body)).clone();
+            let mut failed = self
+                .last
+                .insert(parse_error(response.status, &response.headers, &response.body))
+                .clone();
             if failed.code == "wrong_code" && self.endpoints > 1 {
                 self.endpoints -= 1;
                 failed.trouble = Trouble::Unavailable(failed.trouble.applied());
@@ -226,11 +229,14 @@ impl ErrorHistory {
         let count = self.old.entry(node.to_owned()).or_default();
         *count += 1;
         let retryable = *count < OLD_NODE_ATTEMPTS_MAX || self.last.is_some();
-        let names = Vec::from_iter(self.old.keys().map(String::as_str)).join(", ");
+        let names = self.old.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         let message =
             format!("the older release that runs on {names} lacks this route: upgrade every node");
         let trouble = Trouble::from_response(Applied::No, false, retryable);
-        Failed { status: it.status.as_u16(), ..Failed::new(trouble, UPGRADE_PENDING, &message) }
+        Failed {
+            status: response.status.as_u16(),
+            ..Failed::new(trouble, UPGRADE_PENDING, &message)
+        }
     }
 }
 
@@ -249,7 +255,8 @@ pub(crate) fn is_dot_segment(name: &str) -> bool {
 /// Returns the URL of `path` under `/v1` at the endpoint `url`.
 pub(crate) fn at(mut url: Url, path: &[&str]) -> Url {
     // `Url::path_segments_mut` would drop tab, CR and LF instead of encoding them.
-    let segments = path.iter().map(|name| utf8_percent_encode(name, RESERVED).to_string());
-    url.set_path(&format!("/v1/{}", Vec::from_iter(segments).join("/")));
+    let segments: Vec<_> =
+        path.iter().map(|name| utf8_percent_encode(name, RESERVED).to_string()).collect();
+    url.set_path(&format!("/v1/{}", segments.join("/")));
     url
 }

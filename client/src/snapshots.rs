@@ -30,9 +30,11 @@ impl Client {
     /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). Repeating the
     /// call is safe, and costs nothing if no entry was applied in between.
     pub async fn ask_snapshots(&self) -> Vec<Asked> {
-        let all = self.shared.broadcast_path(Method::POST, "/v1/snapshots", |it| match it.status {
-            StatusCode::ACCEPTED => Ok(json(&it.body)),
-            status => Err(parse_error(status, &it.headers, &it.body)),
+        let all = self.shared.broadcast_path(Method::POST, "/v1/snapshots", |response| {
+            match response.status {
+                StatusCode::ACCEPTED => Ok(json(&response.body)),
+                status => Err(parse_error(status, &response.headers, &response.body)),
+            }
         });
         all.await.map(|(endpoint, noted)| Asked { endpoint, noted }).collect()
     }

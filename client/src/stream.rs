@@ -171,11 +171,11 @@ impl Stream {
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
-        let (collection, key, value) = (collection.to_owned(), key.into(), value.into());
+        let key = key.into();
         let action = Action::Append(kv::AppendRequest {
-            collection,
+            collection: collection.to_owned(),
             key: key.clone(),
-            value,
+            value: value.into(),
             ..Default::default()
         });
         written(&key, self.call(action).await?)
@@ -195,11 +195,11 @@ impl Stream {
         key: impl Into<Bytes>,
         by: i64,
     ) -> Result<Written, Error> {
-        let (collection, key, by) = (collection.to_owned(), key.into(), Some(by));
+        let key = key.into();
         let action = Action::Increment(kv::IncrementRequest {
-            collection,
+            collection: collection.to_owned(),
             key: key.clone(),
-            by,
+            by: Some(by),
             ..Default::default()
         });
         written(&key, self.call(action).await?)
@@ -216,8 +216,11 @@ impl Stream {
         collection: &str,
         key: impl Into<Bytes>,
     ) -> Result<Option<Row>, Error> {
-        let (collection, key) = (collection.to_owned(), key.into());
-        let action = Action::Delete(kv::DeleteRequest { collection, key, if_version: None });
+        let action = Action::Delete(kv::DeleteRequest {
+            collection: collection.to_owned(),
+            key: key.into(),
+            if_version: None,
+        });
         match self.call(action).await? {
             StreamResult::Written(response) if response.result() == WriteResult::NotFound => {
                 Ok(None)
@@ -233,8 +236,11 @@ impl Stream {
     ///
     /// The read is linearizable.
     pub async fn get(&self, collection: &str, key: impl Into<Bytes>) -> Result<Option<Row>, Error> {
-        let (collection, key) = (collection.to_owned(), key.into());
-        let action = Action::Get(kv::GetRequest { collection, key, ..Default::default() });
+        let action = Action::Get(kv::GetRequest {
+            collection: collection.to_owned(),
+            key: key.into(),
+            ..Default::default()
+        });
         match self.call(action).await? {
             StreamResult::Found(kv::GetResponse { row, .. }) => {
                 Ok(row.map(|kv::Row { value, version, .. }| Row { value, version }))
@@ -250,9 +256,14 @@ impl Stream {
         value: Bytes,
         condition: Option<PutCondition>,
     ) -> Result<Written, Error> {
-        let (collection, row) = (collection.to_owned(), key.clone());
-        let action =
-            Action::Put(kv::PutRequest { collection, key, value, condition, ..Default::default() });
+        let row = key.clone();
+        let action = Action::Put(kv::PutRequest {
+            collection: collection.to_owned(),
+            key,
+            value,
+            condition,
+            ..Default::default()
+        });
         written(&row, self.call(action).await?)
     }
 

@@ -270,17 +270,20 @@ impl Op {
     /// `key/00000000000000000001`. A TTL or lease applies only to the entries.
     #[must_use]
     pub fn push(key: impl AsRef<[u8]>, values: impl IntoIterator<Item: AsRef<[u8]>>) -> Self {
-        let values = Vec::from_iter(values);
+        let values: Vec<_> = values.into_iter().collect();
         let mut fields = values.iter().map(AsRef::as_ref).chain([key.as_ref()]);
         let is_text = fields.all(|bytes| str::from_utf8(bytes).is_ok());
-        let encode = |bytes: &[u8]| match is_text {
-            true => String::from_utf8_lossy(bytes).into_owned(),
-            false => STANDARD.encode(bytes),
+        let encode = |bytes: &[u8]| {
+            if is_text {
+                String::from_utf8_lossy(bytes).into_owned()
+            } else {
+                STANDARD.encode(bytes)
+            }
         };
 
         Self { name: "push", fields: Object::new() }
             .with("key", encode(key.as_ref()))
-            .with("values", Value::from_iter(values.iter().map(|value| encode(value.as_ref()))))
+            .with("values", values.iter().map(|value| encode(value.as_ref())).collect::<Value>())
             .with("encoding", if is_text { "text" } else { "base64" })
     }
 
@@ -412,21 +415,25 @@ fn results(txn: &mut Object) -> serde_json::Result<Vec<OpResult>> {
 }
 
 /// Parses a result. Its fields reveal the kind of operation.
-fn result(it: &mut Object) -> serde_json::Result<OpResult> {
-    Ok(if it.contains_key("succeeded") {
-        OpResult::Txn { succeeded: take(it, "succeeded")?, results: results(it)? }
-    } else if it.contains_key("row") {
-        OpResult::Get(take(it, "row")?)
-    } else if it.contains_key("rows") {
-        OpResult::Range { rows: take(it, "rows")?, more: take(it, "more")? }
-    } else if it.contains_key("deleted") {
-        let previous = take::<Option<_>>(it, "previous")?.unwrap_or_default();
-        OpResult::Deleted { rows: take(it, "deleted")?, previous }
+fn result(fields: &mut Object) -> serde_json::Result<OpResult> {
+    Ok(if fields.contains_key("succeeded") {
+        OpResult::Txn { succeeded: take(fields, "succeeded")?, results: results(fields)? }
+    } else if fields.contains_key("row") {
+        OpResult::Get(take(fields, "row")?)
+    } else if fields.contains_key("rows") {
+        OpResult::Range { rows: take(fields, "rows")?, more: take(fields, "more")? }
+    } else if fields.contains_key("deleted") {
+        let previous = take::<Option<_>>(fields, "previous")?.unwrap_or_default();
+        OpResult::Deleted { rows: take(fields, "deleted")?, previous }
     } else {
-        let encoding = take::<Option<Encoding>>(it, "encoding")?.unwrap_or_default();
-        let value = take::<Option<String>>(it, "value")?.map(|value| encoding.decode(value));
+        let encoding = take::<Option<Encoding>>(fields, "encoding")?.unwrap_or_default();
+        let value = take::<Option<String>>(fields, "value")?.map(|value| encoding.decode(value));
         let value = value.transpose().map_err(serde_json::Error::custom)?;
-        OpResult::Written { version: take(it, "version")?, value, previous: take(it, "previous")? }
+        OpResult::Written {
+            version: take(fields, "version")?,
+            value,
+            previous: take(fields, "previous")?,
+        }
     })
 }
 

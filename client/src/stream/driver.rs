@@ -154,7 +154,8 @@ impl Driver {
         let (outbox, requests) = mpsc::channel(BATCHES_WAITING);
         let mut request = Request::new(ReceiverStream::new(requests));
         request.metadata_mut().insert("rdb-client", self.name.clone());
-        request.metadata_mut().as_mut().extend(self.bearer.clone().map(|it| (AUTHORIZATION, it)));
+        let authorization = self.bearer.clone().map(|bearer| (AUTHORIZATION, bearer));
+        request.metadata_mut().as_mut().extend(authorization);
         let mut client = KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let greeting = async {
             let mut inbox = client.stream(request).await?.into_inner();
@@ -218,7 +219,8 @@ impl Driver {
 
     /// Builds the next batch, and drops the calls whose callers have given up.
     fn batch(&mut self, now_ms: u64) -> kv::StreamRequests {
-        let (mut requests, mut bytes) = (Vec::new(), 0);
+        let mut requests = Vec::new();
+        let mut bytes = 0;
         while requests.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
             let Some(sequence) = self.unsent.pop_front() else { break };
             let Some(open) = self.open.get_mut(&sequence) else { continue };

@@ -65,8 +65,7 @@ impl PendingCall {
     /// Marks the call as sent. Returns false if the caller has given up, and the call must then not
     /// be sent.
     pub(super) fn begin(&self) -> bool {
-        let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
-        let begun = self.stage.compare_exchange(WAITING, SENT, success, failure);
+        let begun = self.stage.compare_exchange(WAITING, SENT, Ordering::AcqRel, Ordering::Acquire);
         begun != Err(GIVEN_UP) && !self.done.is_closed()
     }
 
@@ -92,8 +91,8 @@ impl Ticket {
         let last = last_failure.0.lock().clone();
         let (code, message) =
             last.unwrap_or_else(|| ("no_answer", "timed out waiting for a response".to_owned()));
-        let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
-        let unsent = self.stage.compare_exchange(WAITING, GIVEN_UP, success, failure);
+        let unsent =
+            self.stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire);
         let code = code.to_owned();
         if unsent.is_ok() || !self.writes {
             return Error::NotApplied { code, message };
