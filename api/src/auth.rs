@@ -198,8 +198,12 @@ impl AuthStore {
 impl Role {
     /// Returns the role that has every permission.
     pub fn admin() -> Self {
-        let (collection, allow) = (EVERYTHING.to_owned(), [Permission::Admin].into());
-        Self { rules: vec![Rule { collection, prefix: String::new(), allow }], ..Self::default() }
+        let rule = Rule {
+            collection: EVERYTHING.to_owned(),
+            prefix: String::new(),
+            allow: [Permission::Admin].into(),
+        };
+        Self { rules: vec![rule], ..Self::default() }
     }
 
     /// Returns whether the role has the permission on all keys that start with `prefix`, including
@@ -215,7 +219,7 @@ impl Role {
         collection: &str,
     ) -> impl Iterator<Item = &[u8]> {
         let rules =
-            self.rules.iter().filter(move |it| it.is_on(collection) && it.grants(permission));
+            self.rules.iter().filter(move |rule| rule.is_on(collection) && rule.grants(permission));
         rules.map(|rule| rule.prefix.as_bytes())
     }
 
@@ -223,7 +227,7 @@ impl Role {
     pub fn sees(&self, collection: &str) -> bool {
         [Permission::Read, Permission::Write]
             .iter()
-            .any(|it| self.prefixes(*it, collection).count() > 0)
+            .any(|permission| self.prefixes(*permission, collection).count() > 0)
     }
 }
 

@@ -32,7 +32,7 @@ impl Layout {
     pub fn shards(self, name: &str) -> ShardSet {
         match self {
             Self::Hashed => ShardSet::ALL,
-            Self::Ordered => ShardSet::from_iter([self.shard(name, b"")]),
+            Self::Ordered => std::iter::once(self.shard(name, b"")).collect(),
         }
     }
 

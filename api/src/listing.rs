@@ -56,7 +56,8 @@ impl Delimiter {
     }
 
     fn common_prefix<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        let (offset, length) = (usize::try_from(self.offset).ok()?, self.text.len());
+        let offset = usize::try_from(self.offset).ok()?;
+        let length = self.text.len();
         let at = key.get(offset..)?.windows(length.max(1)).position(|part| *part == self.text)?;
         key.get(..offset + at + length)
     }

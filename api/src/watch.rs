@@ -171,17 +171,21 @@ impl Positions {
 
     /// Reads what [`Self::pack`] wrote, up to the end of `reader`.
     pub fn unpack(reader: &mut Reader) -> Option<Self> {
-        let (mut positions, mut seen) = (Self::default(), ShardSet::default());
+        let mut positions = Self::default();
+        let mut seen = ShardSet::default();
         while !reader.is_empty() {
-            let (position, mut shards) = (reader.u64("position").ok()?, ShardSet::default());
+            let position = reader.u64("position").ok()?;
+            let mut shards = ShardSet::default();
             let mut is_last = false;
             while !is_last {
-                let (first, last) = (reader.u16("shard").ok()?, reader.u16("shard").ok()?);
+                let first = reader.u16("shard").ok()?;
+                let last = reader.u16("shard").ok()?;
                 is_last = last >> 15 == 1;
                 let last = Some(last << 1 >> 1).filter(|last| (first..SHARDS).contains(last))?;
                 let run = (first..=last).map(ShardId).collect();
                 (!seen.overlaps(run)).then_some(())?;
-                (shards, seen) = (shards | run, seen | run);
+                shards = shards | run;
+                seen = seen | run;
             }
             positions.advance(shards, position);
         }

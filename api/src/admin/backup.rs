@@ -192,7 +192,8 @@ pub fn fits_format_1(part: &Part) -> bool {
     };
     // The verdicts after this one came with cluster version 4.
     let is_known = |verdict: Verdict| verdict.tag() <= Verdict::TooLarge.tag();
-    part.rows.iter().all(is_plain) && part.requests.iter().all(|(_, it)| is_known(it.verdict))
+    part.rows.iter().all(is_plain)
+        && part.requests.iter().all(|(_, outcome)| is_known(outcome.verdict))
 }
 
 /// Encodes a part as a frame.

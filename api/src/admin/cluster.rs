@@ -347,7 +347,7 @@ impl Overview {
         let group = self.groups.iter().find(|group| group.gid == gid);
         // An unrelated move that is blocked does not keep the operation open.
         let settled = |concerns: &dyn Fn(&Transfer) -> bool| {
-            self.transfers.iter().all(|it| it.obstacle.is_some() && !concerns(it))
+            self.transfers.iter().all(|transfer| transfer.obstacle.is_some() && !concerns(transfer))
         };
         self.knows(plan)
             && match op {
@@ -363,16 +363,19 @@ impl Overview {
                     let successor = self.groups.iter().find(|group| group.gid >= gid);
                     successor.is_none_or(|group| group.state != GroupState::Forming)
                         && self.groups.iter().all(|group| group.state != GroupState::Closing)
-                        && settled(&|it| it.to == gid)
+                        && settled(&|transfer| transfer.to == gid)
                 }
                 AdminOp::RemoveGroup { .. } => group.is_none(),
                 AdminOp::Pin { shards, .. } | AdminOp::Unpin(shards) => {
-                    settled(&|it| it.shards.overlaps(*shards))
+                    settled(&|transfer| transfer.shards.overlaps(*shards))
                 }
                 AdminOp::BalanceLeaders => {
-                    let changed = |gid| plan.handovers.iter().any(|it| it.gid == gid);
-                    !self.handovers.iter().any(|it| changed(it.gid))
-                        && !self.groups.iter().any(|it| changed(it.gid) && it.leader.is_none())
+                    let changed = |gid| plan.handovers.iter().any(|handover| handover.gid == gid);
+                    !self.handovers.iter().any(|handover| changed(handover.gid))
+                        && !self
+                            .groups
+                            .iter()
+                            .any(|group| changed(group.gid) && group.leader.is_none())
                 }
             }
     }

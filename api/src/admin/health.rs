@@ -45,10 +45,11 @@ pub struct Notice {
 pub fn notices(report: &Report) -> Vec<Notice> {
     let notice = |code: &str, message: &str| Notice { code: code.into(), message: message.into() };
     let warnings = report.warnings.iter();
-    let uncovered = warnings
-        .filter(|it| it.code != WarningCode::NoMajority && problem::from_warning(it).is_none());
+    let uncovered = warnings.filter(|warning| {
+        warning.code != WarningCode::NoMajority && problem::from_warning(warning).is_none()
+    });
     let nearly_full = report.quotas.iter().filter(|(_, usage)| usage.is_nearly_full());
-    (uncovered.map(|it| notice(&it.code.to_string(), &it.message)))
+    (uncovered.map(|warning| notice(&warning.code.to_string(), &warning.message)))
         .chain(report.auth_warnings.iter().map(|message| notice("auth", message)))
         .chain(report.history_warnings.iter().map(|message| notice("history", message)))
         .chain(report.snapshot_warnings.iter().map(|message| notice("snapshot", message)))
@@ -90,7 +91,8 @@ fn outage(report: &Report) -> String {
     }
     let serves_rows = report.groups.iter().any(|group| group.shards > 0 && group.spare.is_some());
     let extent = if serves_rows { "partly unavailable" } else { "unavailable" };
-    let cause = match Vec::from_iter(report.without_majority()).as_slice() {
+    let without_majority: Vec<_> = report.without_majority().collect();
+    let cause = match without_majority.as_slice() {
         [] if report.cluster_id.is_empty() => "no responding node is a member yet".to_owned(),
         [] => "no responding node has opened its data yet".to_owned(),
         [group] => format!("group {} has no majority", group.gid),

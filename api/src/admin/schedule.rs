@@ -67,7 +67,8 @@ impl Backups {
     /// Merges the reports of nodes. Of several reports from one node, the last one counts.
     pub fn of(reports: impl IntoIterator<Item = NodeBackups>) -> Self {
         let named = reports.into_iter().map(|node| (node.name.clone(), node));
-        let nodes = BTreeMap::from_iter(named).into_values().collect();
+        let by_name: BTreeMap<_, _> = named.collect();
+        let nodes = by_name.into_values().collect();
         let mut backups = Self { overdue: false, nodes };
         backups.overdue = backups.destinations().iter().any(|node| node.overdue);
         backups
@@ -76,7 +77,7 @@ impl Backups {
     /// Returns one report for each value of `backup.to`: the one with the newest backup. A node
     /// that cannot read a shared destination thus neither makes it overdue, nor hides that it is.
     pub fn destinations(&self) -> Vec<&NodeBackups> {
-        let mut nodes = Vec::from_iter(&self.nodes);
+        let mut nodes: Vec<_> = self.nodes.iter().collect();
         nodes.sort_by_key(|node| (node.last.as_ref().map(|last| last.taken_ms), node.overdue));
         let mut newest = BTreeMap::new();
         newest.extend(nodes.into_iter().map(|node| (&node.to, node)));

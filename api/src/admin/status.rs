@@ -205,15 +205,12 @@ pub struct AuthStatus {
 impl AuthStatus {
     /// Returns warnings for the operator, phrased to follow the node's name.
     pub fn warnings(self) -> impl Iterator<Item = &'static str> {
-        let open = match self.enabled {
-            false => {
-                "the client port is open to everybody beyond loopback; \
-                 `rdbctl auth enable --closed` closes it"
-            }
-            true => {
-                "the client port is open to everybody beyond loopback; \
-                 `rdbctl auth role put anonymous --allow none` closes it"
-            }
+        let open = if self.enabled {
+            "the client port is open to everybody beyond loopback; \
+             `rdbctl auth role put anonymous --allow none` closes it"
+        } else {
+            "the client port is open to everybody beyond loopback; \
+             `rdbctl auth enable --closed` closes it"
         };
         let old = "roles and tokens may be outdated, so stale reads are rejected until the node \
                    reaches a majority of the meta group";

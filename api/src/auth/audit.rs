@@ -104,7 +104,8 @@ pub fn describe_auth(change: &Change) -> (&'static str, Value) {
     match change {
         Change::Enable { hash, closed } => ("enable", json!({"id": hash.id(), "closed": closed})),
         Change::PutRole { name, change, replace } => {
-            let (rules, limits) = (&change.rules, &change.limits);
+            let rules = &change.rules;
+            let limits = &change.limits;
             (
                 "put_role",
                 json!({"name": name, "rules": rules, "limits": limits, "replace": replace}),
@@ -130,7 +131,7 @@ fn describe_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'
     match change {
         topology::TopologyChange::Set(settings) => ("set_cluster", json!({"settings": settings})),
         topology::TopologyChange::Configure { settings, placement } => {
-            let mut all = Vec::from_iter(settings.iter().map(|setting| json!(setting)));
+            let mut all: Vec<_> = settings.iter().map(|setting| json!(setting)).collect();
             all.extend(placement.iter().map(|setting| json!(setting)));
             ("set_cluster", json!({"settings": all}))
         }

@@ -174,7 +174,7 @@ impl AuthStore {
         require(name != ADMIN, Verdict::Conflict)?;
         let old = self.roles.get(name);
         require(old.is_some() || self.roles.len() < ROLES_MAX, Verdict::TooLarge)?;
-        let mut role = old.filter(|_| !replace).map(|it| Role::clone(it)).unwrap_or_default();
+        let mut role = old.filter(|_| !replace).map(|old| Role::clone(old)).unwrap_or_default();
         // The first rule for `anonymous` replaces the initial one, which would otherwise still
         // allow everything.
         let narrows = name == ANONYMOUS
@@ -185,8 +185,9 @@ impl AuthStore {
             role.limits.retain(|limit, max| (*limit, *max) != (Limit::QueuePercent, 100));
         }
         for rule in &change.rules {
-            role.rules
-                .retain(|it| (&it.collection, &it.prefix) != (&rule.collection, &rule.prefix));
+            role.rules.retain(|other| {
+                (&other.collection, &other.prefix) != (&rule.collection, &rule.prefix)
+            });
             role.rules.extend((!rule.allow.is_empty()).then(|| rule.clone()));
         }
         require(role.rules.len() <= RULES_MAX, Verdict::TooLarge)?;
@@ -228,7 +229,7 @@ impl AuthStore {
         }
         let mut parts = vec![AuthPart::Token(id)];
         if self.tokens.len() >= max {
-            let expired = self.tokens.extract_if(.., |_, it| it.has_expired(token.created_ms));
+            let expired = self.tokens.extract_if(.., |_, old| old.has_expired(token.created_ms));
             parts.extend(expired.map(|(id, _)| AuthPart::Token(id)));
             require(parts.len() > 1, Verdict::TooLarge)?;
         }

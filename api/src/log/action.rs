@@ -244,8 +244,8 @@ impl Action {
                 asked.freeze()
             }
             Self::Lease(LeaseOp::Grant { id, ttl_ms, .. }) => {
-                let (id, ttl_ms) = (*id, *ttl_ms);
-                Self::Lease(LeaseOp::Grant { id, ttl_ms, owner: String::new() }).to_bytes()
+                let grant = LeaseOp::Grant { id: *id, ttl_ms: *ttl_ms, owner: String::new() };
+                Self::Lease(grant).to_bytes()
             }
             Self::Lease(LeaseOp::RevokeWithin { id, .. }) => {
                 Self::Lease(LeaseOp::Revoke(*id)).to_bytes()
@@ -307,7 +307,8 @@ impl Action {
             return Operation::take(reader).map(Self::from);
         }
         reader.u8("action")?;
-        let (grows_state, action) = (bool::take(reader)?, Self::take(reader)?);
+        let grows_state = bool::take(reader)?;
+        let action = Self::take(reader)?;
         let is_valid = match &action {
             Self::Txn(txn) => txn.check().is_ok(),
             Self::Load(step) => step.check(VALUE_BYTES_HARD_MAX).is_ok(),

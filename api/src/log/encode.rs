@@ -82,10 +82,10 @@ macro_rules! encode_enum {
 }
 
 macro_rules! encode_with {
-    ($($type:ty: |$it:ident, $to:ident| $put:expr, |$reader:ident| $take:expr;)*) => {$(
+    ($($type:ty: |$value:ident, $to:ident| $put:expr, |$reader:ident| $take:expr;)*) => {$(
         impl Encode for $type {
             fn put(&self, $to: &mut BytesMut) {
-                let $it = self;
+                let $value = self;
                 $put
             }
 
@@ -97,15 +97,15 @@ macro_rules! encode_with {
 }
 
 encode_with! {
-    bool: |it, to| to.put_u8(u8::from(*it)), |reader| reader.flag("flag");
-    u32: |it, to| to.put_u32(*it), |reader| reader.u32("number");
-    u64: |it, to| to.put_u64(*it), |reader| reader.u64("number");
-    i64: |it, to| to.put_i64(*it), |reader| reader.u64("number").map(u64::cast_signed);
-    Bytes: |it, to| put_bytes(to, it), |reader| reader.bytes("bytes");
-    String: |it, to| put_bytes(to, it.as_bytes()), |reader| reader.text("text");
-    ShardId: |it, to| to.put_u16(it.0), |reader| reader.u16("shard").map(Self);
-    ShardSet: |it, to| it.encode(to), |reader| Self::decode(reader);
-    CollectionId: |it, to| to.put_u32(it.0), |reader| reader.u32("collection").map(Self);
+    bool: |flag, to| to.put_u8(u8::from(*flag)), |reader| reader.flag("flag");
+    u32: |number, to| to.put_u32(*number), |reader| reader.u32("number");
+    u64: |number, to| to.put_u64(*number), |reader| reader.u64("number");
+    i64: |number, to| to.put_i64(*number), |reader| reader.u64("number").map(u64::cast_signed);
+    Bytes: |bytes, to| put_bytes(to, bytes), |reader| reader.bytes("bytes");
+    String: |text, to| put_bytes(to, text.as_bytes()), |reader| reader.text("text");
+    ShardId: |id, to| to.put_u16(id.0), |reader| reader.u16("shard").map(Self);
+    ShardSet: |shards, to| shards.encode(to), |reader| Self::decode(reader);
+    CollectionId: |id, to| to.put_u32(id.0), |reader| reader.u32("collection").map(Self);
 }
 
 impl<T: Encode> Encode for Option<T> {

@@ -170,7 +170,7 @@ impl MetaCommand {
         let creates = || {
             encoded
                 .get(Header::ENCODED_BYTES + 5..)
-                .is_some_and(|it| it.starts_with(br#"{"create""#))
+                .is_some_and(|json| json.starts_with(br#"{"create""#))
         };
         matches!(operation, Some(&(OPERATION_CREATE_COLLECTION | OPERATION_INDEX_VALUES)))
             || (operation == Some(&OPERATION_COLLECTION) && creates())

@@ -147,7 +147,8 @@ impl MovedRow {
     }
 
     fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let (key, version) = (reader.bytes("key")?, reader.u64("version")?);
+        let key = reader.bytes("key")?;
+        let version = reader.u64("version")?;
         let attributes = (version & HAS_ATTRIBUTES != 0).then(|| Attributes::take(reader));
         let attributes = match attributes.transpose()? {
             Some(none) if none == Attributes::default() => {
@@ -262,7 +263,7 @@ impl Part {
 
     /// Decodes a part from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let request = |it: &mut Reader| Ok((Header::decode(it)?, Outcome::decode(it)?));
+        let request = |reader: &mut Reader| Ok((Header::decode(reader)?, Outcome::decode(reader)?));
         Ok(Self {
             next: Cursor::decode(reader)?,
             time_ms: reader.u64("group time")?,

@@ -209,12 +209,14 @@ impl Content {
 
     fn decode_body(kind: u8, reader: &mut Reader) -> Result<Self, Malformed> {
         Ok(match kind {
-            KIND_COMMANDS => Self::Commands(
-                reader.list("commands", BATCH_COMMANDS_MAX, |it| it.bytes("command"))?,
-            ),
+            KIND_COMMANDS => Self::Commands(reader.list(
+                "commands",
+                BATCH_COMMANDS_MAX,
+                |reader| reader.bytes("command"),
+            )?),
             KIND_ASSIGN => {
                 let epoch = Epoch(reader.u64("epoch")?);
-                let shard = |it: &mut Reader| it.u16("shard").map(ShardId);
+                let shard = |reader: &mut Reader| reader.u16("shard").map(ShardId);
                 Self::Assign { epoch, shards: reader.list("shards", SHARDS.into(), shard)? }
             }
             KIND_FENCE => Self::Fence {
@@ -237,11 +239,11 @@ impl Content {
                     time_ms: reader.u64("group time")?,
                 },
                 first: CollectionId(reader.u32("collection")?),
-                collections: reader.list("collections", COLLECTIONS_MAX, |it| {
-                    match it.u8("collection")? {
-                        tag @ 0..=2 => Ok((tag < 2).then_some(tag == 1)),
-                        tag => Err(Malformed::UnknownTag { field: "collection", tag: tag.into() }),
-                    }
+                collections: reader.list("collections", COLLECTIONS_MAX, |reader| match reader
+                    .u8("collection")?
+                {
+                    tag @ 0..=2 => Ok((tag < 2).then_some(tag == 1)),
+                    tag => Err(Malformed::UnknownTag { field: "collection", tag: tag.into() }),
                 })?,
             }),
             KIND_CLOSE => Self::Close,

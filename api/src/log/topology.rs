@@ -255,8 +255,8 @@ impl Topology {
     /// Returns whether `node` may hold a replica of `group`. It must be active, and a controller
     /// may hold only the meta group.
     pub fn may_host(&self, node: NodeId, group: GroupId) -> bool {
-        let may = |it: &NodeRecord| {
-            it.state == State::Active && (group == GroupId::META || !it.controller)
+        let may = |record: &NodeRecord| {
+            record.state == State::Active && (group == GroupId::META || !record.controller)
         };
         self.nodes.get(&node).is_some_and(may)
     }
@@ -289,7 +289,9 @@ impl Topology {
 
     /// Iterates over all replicas on a node.
     pub fn replicas_of(&self, node: NodeId) -> impl Iterator<Item = (GroupId, ReplicaRecord)> {
-        self.groups.iter().filter_map(move |(gid, it)| Some((*gid, *it.replicas.get(&node)?)))
+        self.groups
+            .iter()
+            .filter_map(move |(gid, placement)| Some((*gid, *placement.replicas.get(&node)?)))
     }
 
     /// Returns whether the node is copying a replica (M7).

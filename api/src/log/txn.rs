@@ -201,7 +201,7 @@ impl Txn {
     /// This transaction and all that are nested in either of its branches. Every request calls this
     /// many times, so it allocates only for nested ones.
     fn with_nested(&self) -> impl Iterator<Item = &Self> {
-        let mut nested = Vec::from_iter(self.children());
+        let mut nested: Vec<_> = self.children().collect();
         let mut next = 0;
         while let Some(&txn) = nested.get(next) {
             nested.extend(txn.children());

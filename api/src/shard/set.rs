@@ -144,7 +144,8 @@ impl From<ShardSet> for String {
 
 impl fmt::Display for ShardSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut shards, mut comma) = (self.iter().peekable(), "");
+        let mut shards = self.iter().peekable();
+        let mut comma = "";
         while let Some(first) = shards.next() {
             let mut last = first;
             while let Some(next) = shards.next_if(|next| next.0 == last.0 + 1) {

@@ -64,13 +64,8 @@ impl Report {
         }
         self.backups = Backups::of(backups);
         self.auth_warnings.extend(plaintext.warning());
-        self.history_warnings = Vec::from_iter(short_histories.iter().map(|name| {
-            format!(
-                "the collection {name:?} keeps less than ten minutes of history, so slow watches \
-                 fail; raise its limit with `rdbctl collections set NAME --max-bytes SIZE`, \
-                 and its quota if it has one"
-            )
-        }));
+        self.history_warnings =
+            short_histories.iter().map(|name| short_history_warning(name)).collect();
         self.history_warnings.extend(low_space_histories.iter().map(|name| {
             format!(
                 "the history of the collection {name:?} is trimmed early because a disk or a map \
@@ -79,6 +74,14 @@ impl Report {
             )
         }));
     }
+}
+
+fn short_history_warning(name: &str) -> String {
+    format!(
+        "the collection {name:?} keeps less than ten minutes of history, so slow watches fail; \
+         raise its limit with `rdbctl collections set NAME --max-bytes SIZE`, and its quota if it \
+         has one"
+    )
 }
 
 fn single_copy_warning(gid: u32) -> String {

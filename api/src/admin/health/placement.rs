@@ -8,7 +8,8 @@ use crate::version;
 const ZONES_MIN: usize = 3;
 
 pub(super) fn problems(report: &Report) -> Vec<ClusterProblem> {
-    let mut problems = Vec::from_iter(partial_zones(report));
+    let mut problems = Vec::new();
+    problems.extend(partial_zones(report));
     if report.data_zones() >= ZONES_MIN {
         let at_risk = report.zones.iter().filter(|zone| !zone.survives_loss);
         problems.extend(at_risk.map(|zone| zone_at_risk(zone, report)));
@@ -32,7 +33,7 @@ pub(super) fn notices(report: &Report) -> impl Iterator<Item = Notice> {
 /// Joins the names of the active nodes that match. Returns `None` if there are none.
 fn names(report: &Report, matches: impl Fn(&NodeHealth) -> bool) -> Option<String> {
     let nodes = report.active_nodes().filter(|node| matches(node));
-    let names = Vec::from_iter(nodes.map(|node| node.name.as_str()));
+    let names: Vec<_> = nodes.map(|node| node.name.as_str()).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }
 
@@ -64,7 +65,7 @@ fn zone_at_risk(zone: &ZoneHealth, report: &Report) -> ClusterProblem {
 
 fn too_few_zones(report: &Report) -> Option<String> {
     let at_risk = report.zones.iter().filter(|zone| !zone.survives_loss);
-    let at_risk = Vec::from_iter(at_risk.map(|zone| zone.name.as_str())).join(" or ");
+    let at_risk = at_risk.map(|zone| zone.name.as_str()).collect::<Vec<_>>().join(" or ");
     let count = report.data_zones();
     (count < ZONES_MIN && !at_risk.is_empty()).then(|| {
         format!(

@@ -18,7 +18,7 @@ impl Plaintext {
     }
 
     pub(super) fn warning(self) -> Option<String> {
-        let listeners = Vec::from_iter(self.listeners).join(", ");
+        let listeners = self.listeners.into_iter().collect::<Vec<_>>().join(", ");
         (!listeners.is_empty()).then(|| {
             format!("{listeners}: etcd's API is served in plaintext; keep that network private")
         })

@@ -244,7 +244,7 @@ fn etcd_ports(report: &Report, problems: &mut Vec<ClusterProblem>) {
     }
     for (port, stores) in ports.iter().filter(|(_, stores)| stores.len() > 1) {
         let stores = stores.iter().map(|(name, nodes)| format!("{name:?} on {}", nodes.join(", ")));
-        let stores = Vec::from_iter(stores).join("; ");
+        let stores = stores.collect::<Vec<_>>().join("; ");
         problems.push(ClusterProblem::new(
             format!("etcd port {port} serves different collections: {stores}"),
             "give the port the same collection in etcd.listen on every node, and restart the \
@@ -311,7 +311,8 @@ fn is_idle(node: &NodeHealth, report: &Report) -> bool {
 
 fn low_disk_space(node: &NodeHealth) -> Option<ClusterProblem> {
     let storage = node.storage.filter(|storage| storage.free_bytes < storage.reserve_bytes)?;
-    let (free, reserve) = (approximate(storage.free_bytes), approximate(storage.reserve_bytes));
+    let free = approximate(storage.free_bytes);
+    let reserve = approximate(storage.reserve_bytes);
     Some(ClusterProblem::new(
         format!("{} has {free} of free disk space, less than its reserve of {reserve}", node.name),
         "free disk space on that node, or delete data; history is trimmed first, and writes \
@@ -344,7 +345,7 @@ fn frequent_elections(group: &GroupHealth) -> Option<ClusterProblem> {
 /// Compares each clock with the median, as seen by the node that has measured the most peers.
 fn clocks(report: &Report, problems: &mut Vec<ClusterProblem>) {
     let Some(observer) = report.nodes.iter().max_by_key(|node| node.peers.len()) else { return };
-    let peers = observer.peers.iter().map(|(name, it)| (it.clock_offset_ms, name));
+    let peers = observer.peers.iter().map(|(name, peer)| (peer.clock_offset_ms, name));
     let mut offsets: Vec<_> = peers.chain([(0, &observer.name)]).collect();
     offsets.sort();
     let median = offsets.get(offsets.len() / 2).map_or(0, |(offset, _)| *offset);
@@ -365,7 +366,9 @@ fn lag(group: &GroupHealth, problems: &mut Vec<ClusterProblem>) {
     let gid = group.gid;
     let committed = group.committed.unwrap_or(0);
     // A new replica is behind until it has copied the group.
-    let is_due = |it: &&ReplicaHealth| it.up && !matches!(it.role, Role::Waiting | Role::Copying);
+    let is_due = |replica: &&ReplicaHealth| {
+        replica.up && !matches!(replica.role, Role::Waiting | Role::Copying)
+    };
     for ReplicaHealth { node, applied, lag, .. } in group.replicas.iter().filter(is_due) {
         let lag = lag.unwrap_or(0);
         let unapplied = applied.map_or(0, |applied| committed.saturating_sub(applied));

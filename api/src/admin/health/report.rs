@@ -342,7 +342,9 @@ fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<NodeHealth> {
         own.storage = status.storage;
         // A node that runs no group does not talk to its peers, so its view is ignored.
         let is_idle = have_groups && status.groups.is_empty();
-        for other in status.nodes.iter().filter(|it| !is_idle && !has_ended(overview, it.node_id)) {
+        for other in
+            status.nodes.iter().filter(|node| !is_idle && !has_ended(overview, node.node_id))
+        {
             let node = nodes.entry(&other.name).or_default();
             node.node_id = node.node_id.max(other.node_id);
             node.reachable |= other.reachable;
@@ -395,7 +397,8 @@ fn best<'a>(views: &[View<'a>]) -> Option<&'a GroupStatus> {
 fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overview) -> GroupHealth {
     let best = best(views);
     let listed = overview.groups.iter().find(|group| group.gid == gid);
-    let leader = best.map(|it| &it.leader).or(listed.map(|it| &it.leader)).cloned().flatten();
+    let leader =
+        best.map(|group| &group.leader).or(listed.map(|group| &group.leader)).cloned().flatten();
     // Each replica reports its own sizes. Prefer the leader's.
     let at_leader = views.iter().find(|view| Some(view.from) == leader.as_deref());
     let preferred = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
@@ -403,16 +406,16 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
     let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
     let mut group = GroupHealth {
         gid,
-        state: listed.map(|it| it.state).unwrap_or_default(),
+        state: listed.map(|group| group.state).unwrap_or_default(),
         leader,
-        term: best.map(|it| it.term),
+        term: best.map(|group| group.term),
         committed: views.iter().map(|view| view.group.committed).max(),
-        applied: best.map(|it| it.applied),
-        shards: mapped.map(|it| it.shards).or(best.map(|it| it.shards)).unwrap_or(0),
+        applied: best.map(|group| group.applied),
+        shards: mapped.map(|group| group.shards).or(best.map(|group| group.shards)).unwrap_or(0),
         state_bytes: preferred().filter_map(|group| group.state_bytes).max(),
         snapshot: preferred()
-            .filter_map(|it| it.snapshot.as_ref())
-            .max_by_key(|it| it.index)
+            .filter_map(|group| group.snapshot.as_ref())
+            .max_by_key(|snapshot| snapshot.index)
             .cloned(),
         ..GroupHealth::default()
     };
@@ -424,7 +427,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
             replica(&group, &node.name, held.role, views, nodes)
         });
     }
-    for held in best.filter(|_| listed.is_none()).iter().flat_map(|it| &it.replicas) {
+    for held in best.filter(|_| listed.is_none()).iter().flat_map(|group| &group.replicas) {
         let role = if held.state == ReplicaState::Learner { Role::Learner } else { Role::Voter };
         group.replicas.push(replica(&group, &held.node, role, views, nodes));
     }
@@ -442,7 +445,7 @@ pub(super) fn spare_voters(group: &GroupHealth, nodes: &[NodeHealth]) -> Option<
 fn connected_voters(group: &GroupHealth, nodes: &[NodeHealth]) -> usize {
     let is_live =
         |node: &&NodeHealth| group.voters().any(|voter| voter.up && voter.node == node.name);
-    let live = Vec::from_iter(nodes.iter().filter(is_live));
+    let live: Vec<_> = nodes.iter().filter(is_live).collect();
     let counts = live.iter().map(|from| live.iter().filter(|to| reaches(from, to)).count());
     counts.max().unwrap_or(0)
 }

@@ -62,7 +62,8 @@ pub(super) fn problems(report: &Report) -> impl Iterator<Item = ClusterProblem> 
     by_cause.into_iter().map(|((node, stage), stalls)| {
         let seconds = stalls.iter().map(|stall| stall.waited_ms / 1_000).max().unwrap_or(0);
         let noun = if stalls.len() == 1 { "group" } else { "groups" };
-        let groups = Vec::from_iter(stalls.iter().map(|stall| stall.gid.to_string())).join(", ");
+        let groups =
+            stalls.iter().map(|stall| stall.gid.to_string()).collect::<Vec<_>>().join(", ");
         let symptom = stage.symptom();
         // A node that catches up after a fault advances, and so has no wait.
         let waited = if seconds > 0 { format!(" ({seconds} s)") } else { String::new() };

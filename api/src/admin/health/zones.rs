@@ -28,7 +28,7 @@ pub struct ZoneHealth {
 /// Says that these groups depend on the zone.
 pub fn zone_risk(zone: &str, groups: &[u32]) -> String {
     let noun = if groups.len() == 1 { "group" } else { "groups" };
-    let groups = Vec::from_iter(groups.iter().map(u32::to_string)).join(", ");
+    let groups = groups.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
     format!("losing zone {zone} would leave {noun} {groups} without a majority")
 }
 
@@ -42,12 +42,15 @@ struct Member<'r> {
 impl Report {
     /// Adds the settings, zones and dedicated groups of the node with the newest overview.
     pub(super) fn add_placement(&mut self, responses: &[EndpointResponse]) {
-        let members = Vec::from_iter(responses.iter().filter_map(|response| {
-            let status = response.status.as_ref().ok()?;
-            let overview = status.cluster.as_ref()?;
-            let member = Member { status, overview, diagnostics: &response.diagnostics };
-            (status.cluster_id == self.cluster_id).then_some(member)
-        }));
+        let members: Vec<_> = responses
+            .iter()
+            .filter_map(|response| {
+                let status = response.status.as_ref().ok()?;
+                let overview = status.cluster.as_ref()?;
+                let member = Member { status, overview, diagnostics: &response.diagnostics };
+                (status.cluster_id == self.cluster_id).then_some(member)
+            })
+            .collect();
         let newest = members.iter().max_by_key(|member| cluster::freshness(member.overview));
         // A report has no nodes if only removed ones responded.
         let Some(newest) = newest.filter(|_| !self.nodes.is_empty()) else { return };
@@ -66,14 +69,15 @@ impl Report {
             effective_voters(gid, &members)
                 .unwrap_or_else(|| vec![settled_voters(gid, newest.overview)])
         };
-        let names = BTreeSet::from_iter(self.nodes.iter().filter_map(|node| node.zone.as_deref()));
+        let names: BTreeSet<_> =
+            self.nodes.iter().filter_map(|node| node.zone.as_deref()).collect();
         self.zones = names.into_iter().map(|name| self.assess_zone(name, voters)).collect();
     }
 
     /// The number of zones with a node that may hold data, whether or not it is reachable.
     pub fn data_zones(&self) -> usize {
         let data_nodes = self.active_nodes().filter(|node| !node.controller);
-        BTreeSet::from_iter(data_nodes.filter_map(|node| node.zone.as_ref())).len()
+        data_nodes.filter_map(|node| node.zone.as_ref()).collect::<BTreeSet<_>>().len()
     }
 
     /// The nodes that an operator has neither drained nor removed.
@@ -99,8 +103,8 @@ impl Report {
             };
             !sets.iter().flatten().copied().filter_map(survivor).any(can_lead)
         };
-        let groups_at_risk =
-            Vec::from_iter(self.groups.iter().filter(is_at_risk).map(|group| group.gid));
+        let groups_at_risk: Vec<_> =
+            self.groups.iter().filter(is_at_risk).map(|group| group.gid).collect();
         let leaders = self.groups.iter().filter_map(|group| group.leader.as_deref());
         ZoneHealth {
             name: name.to_owned(),

@@ -82,7 +82,9 @@ impl Condition {
     pub(super) fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
         let tag = reader.u8("condition")?;
         let versions = |reader: &mut Reader| {
-            reader.counted("versions", CONDITION_VERSIONS_MAX, |it| it.u64("expected version"))
+            reader.counted("versions", CONDITION_VERSIONS_MAX, |reader| {
+                reader.u64("expected version")
+            })
         };
         Ok(match tag {
             CONDITION_ALWAYS => Self::Always,

@@ -70,13 +70,13 @@ impl From<Outcome> for Verdict {
 }
 
 macro_rules! meta_request {
-    ($($request:ty => $result:ty, |$it:ident| $operation:expr;)*) => {$(
+    ($($request:ty => $result:ty, |$value:ident| $operation:expr;)*) => {$(
         impl MetaRequest for $request {
             type Result = $result;
         }
 
         impl From<$request> for MetaOperation {
-            fn from($it: $request) -> Self {
+            fn from($value: $request) -> Self {
                 $operation
             }
         }
@@ -84,12 +84,12 @@ macro_rules! meta_request {
 }
 
 meta_request! {
-    CreateCollection => CollectionResult, |it| Self::CreateCollection { name: it.0 };
-    BeginDrop => CollectionResult, |it| Self::BeginDrop { name: it.0 };
-    collection::CatalogChange => CollectionResult, |it| Self::Collection(it);
-    topology::TopologyChange => TopologyResult, |it| Self::Change(it);
-    Reshard => ReshardResult, |it| Self::Reshard(it);
-    auth::Change => AuthResult, |it| Self::Auth(it);
+    CreateCollection => CollectionResult, |request| Self::CreateCollection { name: request.0 };
+    BeginDrop => CollectionResult, |request| Self::BeginDrop { name: request.0 };
+    collection::CatalogChange => CollectionResult, |change| Self::Collection(change);
+    topology::TopologyChange => TopologyResult, |change| Self::Change(change);
+    Reshard => ReshardResult, |reshard| Self::Reshard(reshard);
+    auth::Change => AuthResult, |change| Self::Auth(change);
 }
 
 impl From<CollectionResult> for Outcome {

@@ -254,8 +254,8 @@ impl Topology {
         let state = inherited.unwrap_or(State::Active);
         self.nodes.insert(id, NodeRecord { member: member.clone(), state, controller, zone: None });
         self.check_capacity()?;
-        let (version, replaces) =
-            (self.version, replaces.filter(|_| inherited == Some(State::Active)));
+        let version = self.version;
+        let replaces = replaces.filter(|_| inherited == Some(State::Active));
         for (gid, placement) in &mut self.groups {
             let held = replaces.and_then(|old| placement.phase(old));
             let phase = match *gid {
@@ -294,7 +294,7 @@ impl Topology {
     }
 
     fn control(&mut self, id: NodeId, controller: bool) -> Checked {
-        if controller && self.needs(id, self.data_groups().map(|it| it.0), self.nodes_min()) {
+        if controller && self.needs(id, self.data_groups().map(|(gid, _)| gid), self.nodes_min()) {
             return Err(Verdict::Conflict);
         }
         self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?.controller = controller;
@@ -342,7 +342,9 @@ impl Topology {
         require(placement.version == version)?;
         placement.settled = true;
         placement.settled_voters.clone_from(&placement.voters);
-        for replica in placement.replicas.values_mut().filter(|it| it.phase == Phase::Leaving) {
+        for replica in
+            placement.replicas.values_mut().filter(|replica| replica.phase == Phase::Leaving)
+        {
             replica.phase = Phase::Left;
         }
         Ok(())

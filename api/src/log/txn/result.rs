@@ -157,7 +157,8 @@ impl TxnResults {
         number: &mut u16,
         result: &mut impl FnMut(u16, &'t TxnOp) -> Result<OpResult, E>,
     ) -> Result<Self, E> {
-        let (succeeded, mut results) = (branches.next() == Some(true), Vec::new());
+        let succeeded = branches.next() == Some(true);
+        let mut results = Vec::new();
         for op in txn.branch(succeeded) {
             results.push(match op {
                 TxnOp::Txn(nested) => OpResult::Txn(Self::walk(nested, branches, number, result)?),
