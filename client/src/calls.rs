@@ -322,7 +322,7 @@ impl Client {
     /// node that responded.
     pub async fn locate(&self, collection: &str, key: &str) -> Result<Located, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
-        Ok(Located::of(self.read("get", collection, payload).await?))
+        Ok(Located::from_response(self.read("get", collection, payload).await?))
     }
 
     /// Reads the row under `key` from every endpoint with a stale read, to compare replicas.
@@ -342,7 +342,7 @@ impl Client {
             |url| command(shared.http.post(url), &body, &random_key(), shared.attempt_timeout());
         let all = shared.broadcast("get", post, |received| {
             match classify(received.status, &received.headers, &received.body) {
-                Attempt::Success(response) => Ok(Ok(Located::of(response))),
+                Attempt::Success(response) => Ok(Ok(Located::from_response(response))),
                 Attempt::Mismatch(_) => Err(Failed::garbled("unexpected conflict for a read")),
                 Attempt::Failed(failed) => Err(failed),
             }

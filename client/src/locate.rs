@@ -26,7 +26,7 @@ pub struct Held {
 }
 
 impl Located {
-    pub(crate) fn of(mut response: Response) -> Self {
+    pub(crate) fn from_response(mut response: Response) -> Self {
         let shard = response.shard;
         let group = response.group;
         let served_by = response.served_by.take();
