@@ -268,6 +268,7 @@ impl Builder {
                 self.settings.bearer.iter().map(|bearer| (AUTHORIZATION, bearer.clone())).collect(),
             )
             .no_proxy();
+
         if let Some(pem) = &self.ca_pem {
             let certificates =
                 Certificate::from_pem_bundle(pem).map_err(|source| BuildError::BadCa { source })?;
@@ -284,6 +285,7 @@ impl Builder {
         if self.skip_verify {
             http = http.tls_danger_accept_invalid_certs(true);
         }
+
         http.build().map_err(|source| BuildError::Http { source })
     }
 }

@@ -338,6 +338,7 @@ impl Client {
         };
         let shared = &*self.shared;
         let body = Request { action: "get", payload }.json();
+
         let post =
             |url| command(shared.http.post(url), &body, &random_key(), shared.attempt_timeout());
         let all = shared.broadcast("get", post, |received| {

@@ -100,6 +100,7 @@ impl Client {
         if matches!(op, AdminOp::Shrink(_)) {
             query.push(("shrink", "true"));
         }
+
         let (what, method, path): (_, _, &[&str]) = match op {
             AdminOp::Drain(name) | AdminOp::Shrink(name) => {
                 ("drain", Method::POST, &["nodes", name, "drain"])
@@ -118,6 +119,7 @@ impl Client {
             AdminOp::Unpin(_) => ("unpin", Method::POST, &["shards", "unpin"]),
             AdminOp::BalanceLeaders => ("balance", Method::POST, &["leaders", "balance"]),
         };
+
         self.manage(RestRequest {
             body: body(request),
             query: &query,

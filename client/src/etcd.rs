@@ -46,6 +46,7 @@ impl Client {
         let body =
             json!({"compare": compare.as_slice(), "success": [{"request_put": put}]}).to_string();
         let store = utf8_percent_encode(collection, RESERVED).to_string();
+
         let build = |mut url: Url, id: &str, timeout| {
             url.set_path("/v3/kv/txn");
             let request = self.shared.http.post(url).header("rdb-collection", store.as_str());

@@ -88,17 +88,20 @@ impl Client {
             let message = "an idempotency key must not contain control characters".to_owned();
             return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
         }
+
         let mut deadline = Instant::now() + shared.settings.timeout;
         let mut attempts = 0;
         let mut unknown = false;
         let mut first_sent = KeyAge::new();
         shared.budget.lock().earn();
+
         loop {
             let timeout = remaining(deadline).min(shared.settings.attempt_timeout);
             let timeout = timeout.min(self.attempt_max);
             let url = shared.url(endpoint);
             let address = url.origin().ascii_serialization();
             shared.settings.trace.step(Step::Asked { endpoint: &address, what });
+
             if !unknown {
                 first_sent = KeyAge::new();
             }
@@ -107,6 +110,7 @@ impl Client {
                 Ok(result) => return result,
                 Err(failed) => failed,
             };
+
             // A write with an unknown outcome keeps its deadline: idempotency keys expire.
             if self.waits_when_throttled && failed.is_throttled() && !unknown {
                 let wait = failed.retry_after.unwrap_or_default();
@@ -116,10 +120,12 @@ impl Client {
                 deadline = Instant::now() + shared.settings.timeout;
                 continue;
             }
+
             attempts += 1;
             shared.leaders.lost(endpoint);
             // Never reset: rejecting a later attempt does not undo an earlier one (E2).
             unknown |= !reads && failed.trouble.applied() == Applied::Unknown;
+
             let policy = shared.settings.policy;
             let progress = shared.progress(attempts, deadline);
             let again = match policy.decide_with(failed.trouble, failed.retry_after, progress) {
@@ -128,10 +134,12 @@ impl Client {
             };
             shared.settings.trace.step(failed.step(&address, again));
             let Some(pause) = again else { return Err(failed.into_error(unknown)) };
+
             if InjectedBug::RetryWithoutKey.is_active() {
                 key = format!("{key}+").into();
             }
             sleep(pause).await;
+            // Once the cluster has forgotten the key, a retry could apply the write again (E1).
             if unknown && first_sent.may_be_forgotten() {
                 return Err(failed.into_error(unknown));
             }

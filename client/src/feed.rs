@@ -89,6 +89,7 @@ impl Feed {
         let policy = shared.settings.policy;
         let mut attempts = 0_u32;
         let mut errors = ErrorHistory::default();
+
         loop {
             let limit = if self.is_established {
                 SILENCE_MAX
@@ -102,6 +103,7 @@ impl Feed {
                 }
                 Err(failed) => failed,
             };
+
             attempts = attempts.saturating_add(1);
             let progress = shared.progress(attempts, deadline);
             let pause = policy.pause(attempts.div_ceil(progress.endpoints), progress.jitter);
@@ -112,6 +114,7 @@ impl Feed {
             if is_final {
                 return Err(failed.into_error(false));
             }
+
             self.switch_endpoint();
             sleep(pause).await;
         }
@@ -151,6 +154,7 @@ impl Feed {
         let mut url = at(shared.url(self.endpoint), &path);
         let cursor = self.cursor.as_ref().map(|cursor| parameter("cursor", cursor.as_bytes()));
         url.set_query(Some(&format!("{}{}", self.query, cursor.unwrap_or_default())));
+
         shared.settings.trace.step(Step::Asked { endpoint: &self.address(), what: "watch" });
         let request = command(shared.http.get(url), &[], &random_key(), limit)
             .header(ACCEPT, "application/x-ndjson, application/problem+json");

@@ -152,6 +152,7 @@ impl Client {
     pub(crate) async fn exchange(&self, request: RestRequest<'_>) -> Result<Received, Error> {
         check_path(request.path)?;
         let shared = &*self.shared;
+
         let json = (!request.body.is_null()).then(|| request.body.to_string());
         let body = json.as_ref().map_or(request.raw, String::as_bytes);
         let build = |endpoint, key: &str, timeout| {
@@ -164,6 +165,7 @@ impl Client {
             }
             command(attempt, body, key, timeout)
         };
+
         let mut errors = ErrorHistory { endpoints: shared.urls.len(), ..ErrorHistory::default() };
         let read = |endpoint, response: Received| {
             if !request.is_settled_by(&response) {
@@ -179,6 +181,7 @@ impl Client {
             }
             Ok(Ok(response))
         };
+
         let is_dry_run = request.query.contains(&("dry_run", "true"));
         let reads = request.is_repeatable || is_dry_run || request.method.is_safe();
         let first = self.leader_for(&request).unwrap_or_else(|| shared.preferred());
@@ -226,6 +229,7 @@ impl ErrorHistory {
             }
             return failed;
         };
+
         let count = self.old.entry(node.to_owned()).or_default();
         *count += 1;
         let retryable = *count < OLD_NODE_ATTEMPTS_MAX || self.last.is_some();

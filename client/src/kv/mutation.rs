@@ -144,12 +144,14 @@ impl Mutation {
             raw: operation.body(),
             ..RestRequest::new(operation.name(), operation.method(), &path)
         };
+
         let response = kv.client.exchange(request.row(kv.collection(), key)).await?;
         let version = header(&response.headers, "rdb-version").ok_or_else(missing_version)?;
         if response.status == StatusCode::PRECONDITION_FAILED {
             return Err(self.conflict(version));
         }
         Entry::from_headers(&response.headers).confirms(kv.client.lifetime)?;
+
         let replay = header(&response.headers, "rdb-replay").unwrap_or(false);
         let value = (response.status == StatusCode::OK).then(|| response.body.into());
         Ok(Updated { value, version, replay })
@@ -184,6 +186,7 @@ impl Mutation {
             Condition::Version(version) => payload.if_version = Some(*version),
             Condition::Value(expected) => payload.expected = Some(Some(kv.text(expected)?)),
         }
+
         let action = if payload.expected.is_some() { "cas" } else { operation.name() };
         let Written { value, version, replay, .. } =
             kv.client.store(action, kv.collection(), payload).await?;

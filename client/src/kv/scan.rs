@@ -121,6 +121,7 @@ impl Stream for Scan {
             if !scan.has_more_pages {
                 break;
             }
+
             let pending = scan
                 .pending
                 .get_or_insert_with(|| Box::pin(scan.next_page.limited(scan.remaining).send()));
@@ -177,6 +178,7 @@ impl PageRequest {
             };
             *field = Some(self.kv.text(bytes)?);
         }
+
         let body = self.kv.client.read("range", self.kv.collection(), payload).await?.body;
         let rows = body.entries.into_iter().map(|row| Entry {
             key: row.key.into(),

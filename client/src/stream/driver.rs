@@ -119,6 +119,7 @@ impl Driver {
                 let Some(call) = self.calls.recv().await else { return };
                 self.admit(call);
             }
+
             match self.connect().await {
                 Ok(link) => {
                     failures = 0;
@@ -134,6 +135,7 @@ impl Driver {
                     self.fail_if_throttled(&status);
                 }
             }
+
             self.current = self.current.wrapping_add(1);
             self.requeue();
             let progress = self.progress(failures, Duration::MAX);
@@ -151,11 +153,13 @@ impl Driver {
         let address = endpoint.uri().to_string();
         self.trace.step(Step::Asked { endpoint: &address, what: "stream" });
         let channel = endpoint.connect().await.map_err(|error| Status::from_error(error.into()))?;
+
         let (outbox, requests) = mpsc::channel(BATCHES_WAITING);
         let mut request = Request::new(ReceiverStream::new(requests));
         request.metadata_mut().insert("rdb-client", self.name.clone());
         let authorization = self.bearer.clone().map(|bearer| (AUTHORIZATION, bearer));
         request.metadata_mut().as_mut().extend(authorization);
+
         let mut client = KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let greeting = async {
             let mut inbox = client.stream(request).await?.into_inner();
@@ -178,6 +182,7 @@ impl Driver {
             if !has_callers && self.open.is_empty() {
                 return ControlFlow::Break(());
             }
+
             let free = OPEN_MAX.saturating_sub(self.open.len());
             let due = self.later.first().map(|(due, _)| *due);
             tokio::select! {
@@ -228,6 +233,7 @@ impl Driver {
                 self.open.remove(&sequence);
                 continue;
             }
+
             if open.sent_at_ms == 0 {
                 open.sent_at_ms = now_ms;
             }
@@ -263,6 +269,7 @@ impl Driver {
         let trouble = Trouble::from_response(applied, status == 429, retryable);
         open.rejections += 1;
         open.unknown |= applied == Applied::Unknown;
+
         let remaining = open.call.deadline.saturating_duration_since(Instant::now());
         let status = u16::try_from(status).unwrap_or_default();
         let failed = Failed { trouble, status, code, message, retry_after: None };
@@ -272,6 +279,7 @@ impl Driver {
             Decision::GiveUp => None,
         };
         self.trace.step(failed.step(&self.endpoint().uri().to_string(), again));
+
         let Some(pause) = again else {
             let error = failed.into_error(open.unknown);
             open.call.complete(Err(error));
