@@ -349,6 +349,7 @@ impl Overview {
         let settled = |concerns: &dyn Fn(&Transfer) -> bool| {
             self.transfers.iter().all(|transfer| transfer.obstacle.is_some() && !concerns(transfer))
         };
+
         self.knows(plan)
             && match op {
                 AdminOp::Drain(_) | AdminOp::Shrink(_) => {

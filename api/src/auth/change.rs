@@ -120,6 +120,7 @@ impl AuthStore {
             self.switch.is_some() || matches!(change, Change::Enable { .. }),
             Verdict::Mismatch,
         )?;
+
         let mut parts = match change {
             Change::Enable { hash, closed } => self.enable(*hash, *closed, now_ms)?,
             Change::PutRole { name, change, replace } => self.put_role(name, change, *replace)?,
@@ -146,6 +147,7 @@ impl AuthStore {
             }
             Change::Used(ids) => return Ok(self.record_use(ids, now_ms)),
         };
+
         if let Some(switch) = self.switch.as_mut().filter(|_| !parts.is_empty()) {
             switch.version += 1;
             parts.push(AuthPart::Switch);
@@ -174,6 +176,8 @@ impl AuthStore {
         require(name != ADMIN, Verdict::Conflict)?;
         let old = self.roles.get(name);
         require(old.is_some() || self.roles.len() < ROLES_MAX, Verdict::TooLarge)?;
+
+        // Edit a copy, so that a change that fails a later check has no effect.
         let mut role = old.filter(|_| !replace).map(|old| Role::clone(old)).unwrap_or_default();
         // The first rule for `anonymous` replaces the initial one, which would otherwise still
         // allow everything.
@@ -184,6 +188,7 @@ impl AuthStore {
             role.rules.clear();
             role.limits.retain(|limit, max| (*limit, *max) != (Limit::QueuePercent, 100));
         }
+
         for rule in &change.rules {
             role.rules.retain(|other| {
                 (&other.collection, &other.prefix) != (&rule.collection, &rule.prefix)
@@ -192,10 +197,12 @@ impl AuthStore {
         }
         require(role.rules.len() <= RULES_MAX, Verdict::TooLarge)?;
         role.rules.sort_by(|a, b| (&a.collection, &a.prefix).cmp(&(&b.collection, &b.prefix)));
+
         for (limit, max) in &change.limits {
             role.limits.remove(limit);
             role.limits.extend(max.map(|max| (*limit, max)));
         }
+
         if !narrows && old.is_some_and(|old| **old == role) {
             return Ok(Vec::new());
         }

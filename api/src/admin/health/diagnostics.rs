@@ -18,10 +18,12 @@ impl Report {
         // Several endpoints may lead to one node.
         let mut repairs_by_node = BTreeMap::new();
         let mut backups = Vec::new();
+
         for (endpoint, mut diagnostics) in self.endpoints.iter().zip(diagnostics) {
             if endpoint.removed || endpoint.cluster_id != self.cluster_id {
                 continue;
             }
+
             for node in &mut self.nodes {
                 node.controller |= diagnostics.controllers.contains(&node.name);
                 node.dial_error =
@@ -39,10 +41,12 @@ impl Report {
                     node.expiring_certificates.clone_from(&diagnostics.expiring_certificates);
                 }
             }
+
             for group in &mut self.groups {
                 let seen = diagnostics.recent_elections.get(&group.gid).copied().unwrap_or(0);
                 group.recent_elections = group.recent_elections.max(seen);
             }
+
             self.hashed_etcd_stores.append(&mut diagnostics.hashed_etcd_stores);
             self.foreign_nodes.append(&mut diagnostics.foreign_nodes);
             for (name, usage) in diagnostics.quotas {
@@ -57,6 +61,7 @@ impl Report {
             waiting_leases.append(&mut diagnostics.waiting_leases);
             backups.extend(diagnostics.backups);
         }
+
         self.snapshot_warnings = single_copies.into_iter().map(single_copy_warning).collect();
         self.lease_warnings = waiting_leases.iter().map(|lease| lease_warning(lease)).collect();
         for (node, repairs) in &repairs_by_node {

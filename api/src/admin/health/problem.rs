@@ -99,6 +99,7 @@ pub fn backup_problems(backups: &Backups) -> Vec<ClusterProblem> {
         let what = format!("the backup to {} is overdue: {newest}", node.to);
         problems.push(ClusterProblem::new(what, hint));
     }
+
     for node in &backups.nodes {
         if let Some(error) = &node.error {
             let hint = if node.lacks_space {
@@ -259,6 +260,7 @@ fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
         if !node.reachable && report.foreign_nodes.contains_key(name) {
             continue;
         }
+
         if let Some(GroupHealth { gid, .. }) = report.needed_by(node).filter(|_| !node.reachable) {
             problems.push(ClusterProblem::new(
                 format!("{name} is not reachable"),
@@ -282,6 +284,7 @@ fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
                 "check the network between these nodes, and their certificates",
             ));
         }
+
         if let Some(error) = &node.dial_error {
             problems.push(ClusterProblem::new(
                 format!("connections to {name} fail: {error}"),

@@ -224,10 +224,12 @@ impl Report {
         let ours =
             |status: &&Status| status.cluster_id.is_empty() || status.cluster_id == cluster_id;
         let all = || seen.iter().filter_map(|seen| seen.status.as_ref().ok()).filter(ours);
+
         let overviews = all().filter_map(|status| status.cluster.as_ref());
         let newest = overviews.max_by_key(|overview| cluster::freshness(overview));
         let unknown = Overview::default();
         let overview = newest.unwrap_or(&unknown);
+
         let is_gone = |status: &Status| ours(&status) && has_ended(overview, status.node_id);
         // Deduplicate by name: several endpoints, such as a proxy, may lead to one node.
         let statuses: BTreeMap<&str, &Status> =
@@ -237,6 +239,7 @@ impl Report {
         if statuses.is_empty() {
             return Self { cluster_id, endpoints, ..Self::default() };
         }
+
         let nodes = nodes(&statuses, overview);
         Self {
             cluster_id,
@@ -404,6 +407,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
     let preferred = || at_leader.map_or(views, std::slice::from_ref).iter().map(|view| view.group);
     // While shards move, the counts add up only if they all come from the same map.
     let mapped = listed.filter(|_| overview.config > 0 || best.is_none());
+
     let mut group = GroupHealth {
         gid,
         state: listed.map(|group| group.state).unwrap_or_default(),
@@ -419,6 +423,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
             .cloned(),
         ..GroupHealth::default()
     };
+
     for node in &overview.nodes {
         let Some(held) = node.replicas.iter().find(|held| held.gid == gid) else { continue };
         group.replicas.push(if has_ended(overview, node.node_id) {
@@ -432,6 +437,7 @@ fn merged(gid: u32, views: &[View<'_>], nodes: &[NodeHealth], overview: &Overvie
         group.replicas.push(replica(&group, &held.node, role, views, nodes));
     }
     group.replicas.sort_by(|a, b| a.node.cmp(&b.node));
+
     GroupHealth { spare: spare_voters(&group, nodes), ..group }
 }
 
@@ -471,6 +477,7 @@ fn replica(
     // A wiped node's new id comes after its old one.
     let known: Option<&ReplicaStatus> = (own.into_iter().chain(best(views)))
         .find_map(|view| view.replicas.iter().rfind(|replica| replica.node == name));
+
     let node = nodes.iter().find(|node| node.name == name);
     let was_queried = node.is_some_and(|node| node.ready.is_some());
     // A queried node that does not report the group has no replica, as after a wipe. The exception
@@ -479,6 +486,7 @@ fn replica(
     let applied = known.and_then(|known| known.applied).filter(|_| is_there);
     // Entries that a node knows to be committed are in its log, even if they are not applied yet.
     let has = own.map(|view| view.committed).or(applied);
+
     let state = match (known, group.leader.as_deref()) {
         _ if role != Role::Voter => ReplicaState::Learner,
         (Some(known), _) => known.state,

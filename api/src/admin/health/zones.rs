@@ -54,6 +54,7 @@ impl Report {
         let newest = members.iter().max_by_key(|member| cluster::freshness(member.overview));
         // A report has no nodes if only removed ones responded.
         let Some(newest) = newest.filter(|_| !self.nodes.is_empty()) else { return };
+
         self.placement = newest.diagnostics.placement.clone();
         self.settings = Some(ClusterSettings {
             replication: newest.overview.settings,
@@ -65,6 +66,7 @@ impl Report {
         for group in &mut self.groups {
             group.dedicated = self.placement.dedicated_groups.contains(&group.gid);
         }
+
         let voters = |gid| {
             effective_voters(gid, &members)
                 .unwrap_or_else(|| vec![settled_voters(gid, newest.overview)])
@@ -89,6 +91,7 @@ impl Report {
     fn assess_zone(&self, name: &str, voters: impl Fn(u32) -> Vec<BTreeSet<NodeId>>) -> ZoneHealth {
         let (inside, outside): (Vec<_>, Vec<_>) =
             self.nodes.iter().partition(|node| node.zone.as_deref() == Some(name));
+
         let is_at_risk = |group: &&GroupHealth| {
             let is_up = |name: &str| {
                 group.replicas.iter().any(|replica| replica.up && replica.node == name)
@@ -105,6 +108,7 @@ impl Report {
         };
         let groups_at_risk: Vec<_> =
             self.groups.iter().filter(is_at_risk).map(|group| group.gid).collect();
+
         let leaders = self.groups.iter().filter_map(|group| group.leader.as_deref());
         ZoneHealth {
             name: name.to_owned(),

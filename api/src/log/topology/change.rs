@@ -166,6 +166,7 @@ impl Topology {
     /// * `Conflict`: it would leave too few voters.
     /// * `TooLarge`: it would exceed the limit on nodes or controllers.
     pub fn apply(&mut self, change: &TopologyChange) -> Verdict {
+        // Edit a copy, so that a change that fails halfway has no effect.
         let mut next = Self {
             cluster_version: self.cluster_version.max(version::NODE_CHANGES),
             version: self.version + 1,
@@ -196,11 +197,14 @@ impl Topology {
         if let Err(verdict) = checked {
             return verdict;
         }
+
         next.remove_departed_nodes();
         // A cluster of release 0.1.0 must not drop replicas when only its first zone is known.
         if next.nodes != self.nodes && !matches!(change, TopologyChange::Zone { .. }) {
             next.settings.replicas = next.settings.replicas.or(Settings::default().replicas);
         }
+
+        // The version rises only if something else has changed.
         next.version = self.version;
         if next == *self {
             return Verdict::Already;
@@ -246,6 +250,7 @@ impl Topology {
             return Ok(());
         }
         require(self.named(&member.name).map(|(id, _)| id) == replaces)?;
+
         let id = NodeId(self.nodes.last_key_value().ok_or(Verdict::NotFound)?.0.0 + 1);
         let old = replaces.and_then(|old| self.nodes.get_mut(&old));
         let old = old.filter(|old| old.state < State::Leaving);
@@ -254,6 +259,7 @@ impl Topology {
         let state = inherited.unwrap_or(State::Active);
         self.nodes.insert(id, NodeRecord { member: member.clone(), state, controller, zone: None });
         self.check_capacity()?;
+
         let version = self.version;
         let replaces = replaces.filter(|_| inherited == Some(State::Active));
         for (gid, placement) in &mut self.groups {
