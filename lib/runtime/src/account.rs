@@ -81,6 +81,7 @@ impl Account {
         let mut left = timeout;
         // An abandoned read knows only a lower bound of its size.
         let mut margin = 2;
+
         loop {
             self.balance().restart();
             {
@@ -95,6 +96,8 @@ impl Account {
                     return Ok(results);
                 }
             }
+
+            // Release the memory before waiting for more, or two reads could wait for each other.
             drop(self.take());
             let bytes = self.balance().charged.saturating_mul(self.0.copies * margin);
             // The rest of the time is for the read itself.
