@@ -2,26 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::cluster::{Action, GroupState, Node, NodeState, Overview, WarningCode};
 use api::status::{GroupStatus, Status};
 use certificates::Files;
 use futures::future::join_all;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
+use reqwest::redirect::Policy;
 
 use crate::exit::Failure;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-const RESPONSE_BYTES_MAX: u64 = 1 << 20;
-
-// The body of an HTTP/1.0 response is never chunked and ends with the connection. Reading it
-// therefore needs no HTTP client library, which would add much to the build time.
-const REQUEST: &[u8] = b"GET /v1/status HTTP/1.0\r\nhost: localhost\r\n\r\n";
 
 /// How far the cluster's startup has progressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +28,7 @@ pub struct Readiness {
 }
 
 /// Fetches the status of nodes on this machine.
-pub struct StatusClient(TlsConnector);
+pub struct StatusClient(reqwest::Client);
 
 impl StatusClient {
     /// Creates a client that trusts only the CA certificate `ca`. It presents the administrator
@@ -47,25 +38,27 @@ impl StatusClient {
         let key = ca.with_file_name("admin.key");
         let read =
             Files { chain, key, ca_bundle: Some(ca.to_owned()), client_only_ca: None }.read()?;
-        Ok(Self(Arc::new(read.client(&[])?).into()))
+
+        let client = reqwest::Client::builder()
+            .tls_backend_preconfigured(read.client(&[])?)
+            .no_proxy()
+            .redirect(Policy::none())
+            .pool_max_idle_per_host(0)
+            .timeout(RESPONSE_TIMEOUT)
+            .build()
+            .map_err(Failure::cannot("create an HTTPS client"))?;
+        Ok(Self(client))
     }
 
     /// Queries all ports concurrently. A node that fails or does not respond in time yields `None`.
     pub async fn query(&self, ports: impl Iterator<Item = u16>) -> Vec<Option<Status>> {
-        let responses = join_all(ports.map(|port| timeout(RESPONSE_TIMEOUT, self.get(port)))).await;
-        responses.into_iter().map(|response| response.ok()?).collect()
+        join_all(ports.map(|port| self.get(port))).await
     }
 
     async fn get(&self, port: u16) -> Option<Status> {
-        let tcp = TcpStream::connect(("localhost", port)).await.ok()?;
-        let mut tls = self.0.connect("localhost".try_into().ok()?, tcp).await.ok()?;
-        tls.write_all(REQUEST).await.ok()?;
-        tls.flush().await.ok()?;
-        let mut response = Vec::new();
-        // How the connection ends does not matter: a truncated body is not valid JSON.
-        let _ended = tls.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
-        let (_head, body) = str::from_utf8(&response).ok()?.split_once("\r\n\r\n")?;
-        serde_json::from_str(body).ok()
+        let url = format!("https://localhost:{port}/v1/status");
+        let response = self.0.get(url).send().await.ok()?;
+        response.json().await.ok()
     }
 }
 
