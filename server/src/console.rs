@@ -34,9 +34,10 @@ pub(crate) async fn serve(request: Request<'_>) -> Result<Reply, HttpError> {
     let file = request.state().options.console.iter().find(|(name, _)| *name == path);
     let (_, content) = file.ok_or_else(|| HttpError::not_found("the console has no such file"))?;
     let tag = format!("\"{:016x}\"", xxh3_64(content.as_bytes()));
-    let mut reply = match is_cached(&head.headers, &tag) {
-        true => Reply::bare(StatusCode::NOT_MODIFIED),
-        false => Reply::of(media_type(path), *content),
+    let mut reply = if is_cached(&head.headers, &tag) {
+        Reply::bare(StatusCode::NOT_MODIFIED)
+    } else {
+        Reply::of(media_type(path), *content)
     };
     reply.headers.insert(ETAG, HeaderValue::try_from(tag).expect("hex digits are ASCII"));
     Ok(reply

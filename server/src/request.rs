@@ -83,7 +83,8 @@ impl<'r> Request<'r> {
     /// Reads the body. Its memory stays reserved until the call ends.
     pub(crate) async fn body(&mut self, kind: body::Kind) -> Result<Bytes, HttpError> {
         let Some(body) = self.body.take() else { return Ok(Bytes::new()) };
-        let (budget, options) = (self.guard.body_budget(), &self.guard.state.options);
+        let budget = self.guard.body_budget();
+        let options = &self.guard.state.options;
         let (bytes, reservation) = body::receive(body, budget, kind, options).await?;
         self.reservation = reservation;
         Ok(bytes)

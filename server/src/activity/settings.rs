@@ -49,7 +49,9 @@ impl LogSettings {
     pub(crate) async fn expire_overrides(&self) {
         loop {
             match self.expire() {
-                Some(until) => drop(timeout_at(until, self.changed.notified()).await),
+                Some(until) => {
+                    let _elapsed = timeout_at(until, self.changed.notified()).await;
+                }
                 None => self.changed.notified().await,
             }
         }

@@ -237,7 +237,7 @@ fn secret_lost() -> HttpError {
 
 /// Authorizes the call as an administrator's. It fails while auth is disabled on this node.
 fn as_administrator(guard: &Guard, call: Call) -> Result<Call, HttpError> {
-    let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|it| it.actor.is_some());
+    let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|call| call.actor.is_some());
     signed.ok_or_else(|| HttpError::from_service(&RequestError::AuthDisabled, false))
 }
 
@@ -250,16 +250,18 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
                if the node verifies no certificates, the one-time code in its data directory";
     let Some(code) = header::single(&head.headers, &ADMIN_CODE)?.cloned() else {
         return Err(match guard.principal(Consistency::Linearizable) {
-            Ok(Some(it)) if it.is_known() => principal::forbidden(why.to_owned()),
+            Ok(Some(caller)) if caller.is_known() => principal::forbidden(why.to_owned()),
             Err(wrong) if wrong.code == auth_codes::UNKNOWN_TOKEN => {
                 guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await
             }
             _ => HttpError::new(StatusCode::UNAUTHORIZED, auth_codes::UNAUTHENTICATED, why),
         });
     };
-    let (state, node) = (Arc::clone(&guard.state), &guard.state.options.node);
-    let spend =
-        move || state.admin_code.as_ref().is_some_and(|it| it.spend(code.as_bytes(), token));
+    let state = Arc::clone(&guard.state);
+    let node = &guard.state.options.node;
+    let spend = move || {
+        state.admin_code.as_ref().is_some_and(|admin_code| admin_code.spend(code.as_bytes(), token))
+    };
     if spawn_blocking(spend).await.unwrap_or(false) {
         return Ok("operator:code".to_owned());
     }
@@ -268,8 +270,8 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
     Err(guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await)
 }
 
-fn named<T>(name: &str, it: T) -> Named<T> {
-    Named { name: name.to_owned(), it }
+fn named<T>(name: &str, entry: T) -> Named<T> {
+    Named { name: name.to_owned(), it: entry }
 }
 
 fn decoded(name: &str) -> Result<String, HttpError> {

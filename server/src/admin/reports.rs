@@ -111,7 +111,8 @@ pub(super) async fn combine<T: Serialize + 'static>(
 impl Health {
     fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
         let FullStatus { status, diagnostics } = FullStatus::of(state);
-        let (node, auth_enabled) = (status.node.clone(), status.auth.is_some_and(|it| it.enabled));
+        let node = status.node.clone();
+        let auth_enabled = status.auth.is_some_and(|auth| auth.enabled);
         let own =
             EndpointResponse { endpoint: "this node".to_owned(), status: Ok(status), diagnostics };
         let others = peers.iter().filter_map(parse).map(|peer| EndpointResponse {

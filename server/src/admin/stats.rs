@@ -56,7 +56,7 @@ impl ClusterStats {
             name: node,
             stats: body.and_then(|json| serde_json::from_slice(&json).ok()),
         });
-        let mut nodes = Vec::from_iter(peers.chain([own]));
+        let mut nodes: Vec<_> = peers.chain([own]).collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         let buckets = DurationHistogram::default().read().buckets;
         Self { latency_bounds_ms: buckets.iter().map(|(bound, _)| bound * 1e3).collect(), nodes }
@@ -67,7 +67,8 @@ impl Stats {
     pub(super) fn of(state: &ServerState) -> Self {
         // A request is counted before its error, so this order never gives more errors.
         let errors = state.failed_row_requests.get();
-        let (mut requests, mut latency_buckets) = (0, Vec::new());
+        let mut requests = 0;
+        let mut latency_buckets = Vec::new();
         let apis =
             [&state.requests, &state.rest_requests, &state.grpc_requests, &state.etcd_requests];
         for api in apis {

@@ -38,7 +38,8 @@ impl AdminCode {
 
     /// Spends `code` on a token, and returns whether it was valid. Blocks on the disk.
     pub(crate) fn spend(&self, code: &[u8], token: TokenHash) -> bool {
-        let (code, mut known) = (TokenHash::of(code), self.known.lock());
+        let code = TokenHash::of(code);
+        let mut known = self.known.lock();
         if known.fresh == Some(code) {
             known.spent = Some((code, token));
             self.renew(&mut known);

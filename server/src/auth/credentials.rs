@@ -51,8 +51,9 @@ impl Credentials {
         let mut credentials = Self::of(caller, headers);
         let bare = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
         // A space follows the name of a scheme.
-        let bare =
-            bare.map(|value| value.as_bytes()).filter(|it| !it.is_empty() && !it.contains(&b' '));
+        let bare = bare
+            .map(|value| value.as_bytes())
+            .filter(|token| !token.is_empty() && !token.contains(&b' '));
         credentials.token = credentials.token.or_else(|| bare.map(TokenHash::of));
         credentials
     }

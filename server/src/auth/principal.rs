@@ -94,8 +94,8 @@ impl Principal {
         };
         if let Some(name) = credentials.operator() {
             let since_ms = auth.switch.map_or(now_ms, |switch| switch.since_ms);
-            let it = certificate(since_ms, name, api::auth::ADMIN);
-            return Ok(Self { role: Arc::new(Role::admin()), ..it });
+            let operator = certificate(since_ms, name, api::auth::ADMIN);
+            return Ok(Self { role: Arc::new(Role::admin()), ..operator });
         }
         if let Some(hash) = &credentials.token {
             if let Some(user) = auth.users.with_token(hash) {
@@ -108,13 +108,15 @@ impl Principal {
             }
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
             let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_INTERVAL.as_millis());
-            let it = with(PrincipalKind::Token, ["token:", &token.name].concat(), &token.role);
+            let bearer = with(PrincipalKind::Token, ["token:", &token.name].concat(), &token.role);
             let valid_until_ms = token.expires_ms.unwrap_or(u64::MAX);
-            return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..it });
+            return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..bearer });
         }
         let client = credentials.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
         Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
-            Some((name, it)) => certificate(it.since_ms, format!("cert:{name}"), &it.role),
+            Some((name, binding)) => {
+                certificate(binding.since_ms, format!("cert:{name}"), &binding.role)
+            }
             None => with(PrincipalKind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
         })
     }
@@ -212,7 +214,8 @@ impl Principal {
 
     /// Checks that the principal may make the write. Returns whether it may also read the row.
     pub(crate) fn may_write(&self, write: &Write) -> Result<bool, HttpError> {
-        let (collection, operation) = (write.collection(), write.operation());
+        let collection = write.collection();
+        let operation = write.operation();
         let key = &operation.key()[..];
         self.may(Permission::Write, collection, Some(key))?;
         if matches!(operation, Operation::PutValue { .. } | Operation::DeleteValue { .. }) {
@@ -226,7 +229,8 @@ impl Principal {
 
     /// Returns the error for a missing permission: 403, or 401 for `anonymous`.
     pub(crate) fn lacks(&self, permission: Permission, on: &str) -> HttpError {
-        let (permission, Names { principal, role }) = (permission.name(), &self.names);
+        let permission = permission.name();
+        let Names { principal, role } = &self.names;
         let error = match self.kind {
             PrincipalKind::Anonymous => {
                 unauthenticated(&format!("anonymous lacks `{permission}` on {on}"))

@@ -17,11 +17,14 @@ use crate::backend::Backend;
 
 /// Intersects the `allowed` prefixes with the requested one. The result is sorted and disjoint.
 pub(crate) fn cut<'a>(allowed: impl Iterator<Item = &'a [u8]>, requested: &'a [u8]) -> Vec<Bytes> {
-    let narrower = |allowed: &'a [u8]| match requested.starts_with(allowed) {
-        true => Some(requested),
-        false => allowed.starts_with(requested).then_some(allowed),
+    let narrower = |allowed: &'a [u8]| {
+        if requested.starts_with(allowed) {
+            Some(requested)
+        } else {
+            allowed.starts_with(requested).then_some(allowed)
+        }
     };
-    let mut prefixes = Vec::from_iter(allowed.filter_map(narrower));
+    let mut prefixes: Vec<_> = allowed.filter_map(narrower).collect();
     prefixes.sort_unstable();
     prefixes.dedup_by(|later, kept| later.starts_with(kept));
     prefixes.into_iter().map(Bytes::copy_from_slice).collect()
@@ -58,7 +61,8 @@ pub(crate) async fn page(
         return Err(RequestError::BadCursor);
     }
     let mut revision = pinned.or(scan.revision);
-    let (mut rows, deadline) = (Vec::new(), Instant::now() + call.timeout);
+    let mut rows = Vec::new();
+    let deadline = Instant::now() + call.timeout;
     for prefix in prefixes.iter().skip(first) {
         let listed = rows.last().and_then(|row: &Row| scan.projection.common_prefix(&row.key));
         if listed.is_some_and(|listed| prefix.starts_with(listed)) {
@@ -97,7 +101,7 @@ fn resume(text: &str, prefixes: &[Bytes]) -> Option<(usize, Option<u64>, Option<
         None => (prefix, None),
     };
     let prefix = hex::decode(prefix).ok()?;
-    let index = prefixes.iter().position(|it| *it == prefix)?;
+    let index = prefixes.iter().position(|allowed| *allowed == prefix)?;
     Some((index, revision, Some(inner.to_owned()).filter(|inner| !inner.is_empty())))
 }
 

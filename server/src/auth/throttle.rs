@@ -47,7 +47,8 @@ impl AuthThrottle {
     }
 
     fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
-        let (mut limiters, peer) = (self.limiters.lock(), Some(peer_of(address)));
+        let mut limiters = self.limiters.lock();
+        let peer = Some(peer_of(address));
         let is_full = |limiters: &HashMap<_, _>| limiters.len() >= ADDRESSES_MAX;
         // Evict only while the shared limit has capacity, so that a flood cannot force a full scan
         // on every request.

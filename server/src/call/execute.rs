@@ -65,7 +65,8 @@ impl ServerState {
         body: Reservation,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> Result<Started<T>, HttpError> {
-        let (permit, write) = (self.permit(pool)?, writes.then(|| self.calls.token()));
+        let permit = self.permit(pool)?;
+        let write = writes.then(|| self.calls.token());
         let running = Running { call: Box::pin(call), write, _admission: (permit, body) };
         Ok(Started { running: Some(running), time })
     }
@@ -76,8 +77,9 @@ impl ServerState {
         started: Result<Started<T>, HttpError>,
     ) -> Result<T, HttpError> {
         let mut started = started?;
-        let writes = started.running.as_ref().is_some_and(|it| it.write.is_some());
-        let (time, applied) = (started.time, if writes { Applied::Unknown } else { Applied::No });
+        let writes = started.running.as_ref().is_some_and(|running| running.write.is_some());
+        let time = started.time;
+        let applied = if writes { Applied::Unknown } else { Applied::No };
         match timeout(time + RESPONSE_GRACE, poll_fn(|cx| started.poll(cx))).await {
             Ok(Some(result)) => result,
             Ok(None) => {
@@ -114,7 +116,7 @@ impl<T> Started<T> {
 impl<T> Drop for Started<T> {
     fn drop(&mut self) {
         // Without a runtime, the process is ending.
-        if let Some(mut running) = self.running.take().filter(|it| it.write.is_some())
+        if let Some(mut running) = self.running.take().filter(|running| running.write.is_some())
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn(async move {

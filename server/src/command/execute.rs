@@ -36,11 +36,17 @@ pub(crate) async fn execute(
             }
         }
         Action::Scan { range, limit, cursor } => {
-            let collection_name = collection.clone();
-            let (projection, revision) = (Default::default(), None);
-            let scan = Scan { collection, range, projection, limit, cursor, revision, consistency };
+            let scan = Scan {
+                collection: collection.clone(),
+                range,
+                projection: Default::default(),
+                limit,
+                cursor,
+                revision: None,
+                consistency,
+            };
             let page = guard.scan(call, scan).await?;
-            reply::page(&collection_name, &page)
+            reply::page(&collection, &page)
         }
         Action::Create => {
             let created = guard.create_collection(call, collection.clone(), None).await?;
@@ -52,7 +58,7 @@ pub(crate) async fn execute(
         }
         Action::List => {
             let listed = guard.list_collections(call).await?;
-            let names = Vec::from_iter(listed.into_iter().map(|(name, _)| name));
+            let names: Vec<_> = listed.into_iter().map(|(name, _)| name).collect();
             Ok(reply::collections(&names))
         }
     }

@@ -100,7 +100,8 @@ pub(crate) enum Expected<'b> {
 
 /// Parses `body`.
 pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, HttpError> {
-    let (mut fields, mut complaint) = (Fields::default(), None);
+    let mut fields = Fields::default();
+    let mut complaint = None;
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let mut json = serde_json::Deserializer::from_slice(body);
     let object =
@@ -108,7 +109,8 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, HttpError> {
     let Err(error) = object.deserialize(&mut json).and_then(|()| json.end()) else {
         return Ok(fields);
     };
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     Err(HttpError::bad_request(match complaint {
         // A syntax error inside a field is not a matter of the field's type.
         _ if !error.is_data() => format!("{NOT_JSON}: {error}"),

@@ -60,7 +60,9 @@ impl<'a> CommandResponse<'a> {
 
 /// Renders the result of a write.
 pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<Reply, HttpError> {
-    let (collection, operation, result) = (write.collection(), write.operation(), &written.result);
+    let collection = write.collection();
+    let operation = write.operation();
+    let result = &written.result;
     let is_mismatch = matches!(result, WriteResult::Mismatch { .. });
     let value: Option<&[u8]> = match result.value() {
         _ if result.version() == 0 => None,
@@ -83,7 +85,8 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
     }
     if is_mismatch {
         reply = reply.with(header::APPLIED, "no");
-        (reply.status, reply.code) = (StatusCode::CONFLICT, MISMATCH);
+        reply.status = StatusCode::CONFLICT;
+        reply.code = MISMATCH;
     }
     Ok(reply)
 }
@@ -100,12 +103,17 @@ pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, HttpError>
 /// Renders a page of rows.
 pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, HttpError> {
     let entries = page.rows.iter().map(|row| {
-        let (ttl_ms, lease) = (row.ttl_ms, row.lease().map(String::from));
+        let ttl_ms = row.ttl_ms;
+        let lease = row.lease().map(String::from);
         triple(collection, &row.key, &row.value).map(|triple| Triple { ttl_ms, lease, ..triple })
     });
     let entries = entries.collect::<Result<_, _>>()?;
-    let (entries, cursor) = (Some(entries), page.cursor.as_deref());
-    Ok(Reply::json(&CommandResponse { entries, cursor, ..CommandResponse::of(absent(collection)) }))
+    let cursor = page.cursor.as_deref();
+    Ok(Reply::json(&CommandResponse {
+        entries: Some(entries),
+        cursor,
+        ..CommandResponse::of(absent(collection))
+    }))
 }
 
 /// Renders the result of creating or dropping a collection.

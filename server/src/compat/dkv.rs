@@ -113,7 +113,8 @@ fn status(state: &ServerState) -> Result<dkv::StatusReply, HttpError> {
     let reason = status.reason.unwrap_or_default();
     let not_ready = || HttpError::from_service(&Unavailable::NotReady { reason }.into(), false);
     let overview = status.cluster.ok_or_else(not_ready)?;
-    let leader = overview.groups.into_iter().find(|it| it.gid > 0).and_then(|it| it.leader);
+    let leader =
+        overview.groups.into_iter().find(|group| group.gid > 0).and_then(|group| group.leader);
     let mut cluster = dkv::Cluster::default();
     for node in overview.nodes {
         let addr = state.options.advertised.get(&node.name).cloned().unwrap_or(node.address);

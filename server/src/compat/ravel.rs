@@ -102,7 +102,8 @@ fn parse(head: &Parts, body: &[u8]) -> Result<RavelRow, HttpError> {
 
 impl RavelRow {
     fn value(&self) -> Result<Bytes, HttpError> {
-        let [val, value] = [&self.val, &self.value].map(|it| it.as_deref().map(RawValue::get));
+        let [val, value] =
+            [&self.val, &self.value].map(|field| field.as_deref().map(RawValue::get));
         if val.zip(value).is_some_and(|(val, value)| val != value) {
             return Err(HttpError::bad_request("val and value differ: give one of them"));
         }
@@ -124,7 +125,8 @@ async fn write(request: Request<'_>, operation: Operation) -> Result<Reply, Http
 }
 
 async fn read(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> {
-    let (collection, consistency) = (COLLECTION.to_owned(), Consistency::Linearizable);
+    let collection = COLLECTION.to_owned();
+    let consistency = Consistency::Linearizable;
     let found = guard
         .get(call, Get { collection, key: key.to_owned().into(), revision: None, consistency })
         .await?;

@@ -125,7 +125,10 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
     // etcd's file is never empty, and clients take 0 for an error.
     let size = (stats.bytes + stats.history_bytes).max(1).cast_signed();
     let header = session.store.header(store.revision);
-    let mut errors = Vec::from_iter(store.leader.is_none().then(|| NO_LEADER.to_owned()));
+    let mut errors = Vec::new();
+    if store.leader.is_none() {
+        errors.push(NO_LEADER.to_owned());
+    }
     if is_full(&session.store, quota) {
         errors.push(format!("memberID:{} alarm:NOSPACE ", header.unwrap_or_default().member_id));
     }
@@ -185,7 +188,8 @@ pub(super) async fn alarms(
         _ => return Err(Error::unimplemented("raising alarms".to_owned())),
     };
     let alarm = wire::AlarmMember { member_id: status.node_id, alarm: AlarmType::Nospace.into() };
-    Ok(wire::AlarmResponse { header, alarms: Vec::from_iter(is_listed.then_some(alarm)) })
+    let alarms = if is_listed { vec![alarm] } else { Vec::new() };
+    Ok(wire::AlarmResponse { header, alarms })
 }
 
 #[cfg(test)]

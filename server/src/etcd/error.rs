@@ -140,7 +140,8 @@ impl Error {
 
     /// The error with another text, which is sent with `code`.
     pub(super) fn reworded(mut self, code: Code, text: &'static str) -> Self {
-        (self.cause.text, self.code) = (text.into(), Some(code));
+        self.cause.text = text.into();
+        self.code = Some(code);
         self
     }
 }

@@ -178,7 +178,10 @@ impl JsonScanner {
                 (b'{', false) if self.objects == objects_max => {
                     return Err(Error::invalid(TOO_MANY_OPS));
                 }
-                (b'{', false) => (self.depth, self.objects) = (self.depth + 1, self.objects + 1),
+                (b'{', false) => {
+                    self.depth += 1;
+                    self.objects += 1;
+                }
                 (b'}', false) if self.depth == 1 => return Ok(Some(self.scanned)),
                 (b'}', false) => self.depth -= 1,
                 _ => {}

@@ -81,7 +81,8 @@ fn invalid(error: serde_json::Error) -> Error {
 /// Converts a response of `method`.
 pub(super) fn from_protobuf(method: Method, message: Bytes) -> Vec<u8> {
     let message = DynamicMessage::decode(describe(method).output(), message);
-    let (options, mut json) = (SerializeOptions::new().use_proto_field_name(true), Vec::new());
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    let mut json = Vec::new();
     message
         .expect("the server encoded this message")
         .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
@@ -102,8 +103,8 @@ fn camel_case(name: &str) -> String {
 
 pub(super) fn describe(method: Method) -> MethodDescriptor {
     let (service, name) = method.names();
-    let service = POOL.services().find(|it| it.name() == service);
-    let method = service.and_then(|service| service.methods().find(|it| it.name() == name));
+    let service = POOL.services().find(|described| described.name() == service);
+    let method = service.and_then(|service| service.methods().find(|method| method.name() == name));
     method.expect("every method is in etcd.proto")
 }
 

@@ -29,7 +29,8 @@ pub(super) async fn grant(
     if ttl_ms > *LEASE_TTL_MS.end() {
         return Err(Error::new(Code::OutOfRange, "etcdserver: too large lease TTL"));
     }
-    let (id, ttl_ms) = (keys::lease(request.id), ttl_ms.max(*LEASE_TTL_MS.start()));
+    let id = keys::lease(request.id);
+    let ttl_ms = ttl_ms.max(*LEASE_TTL_MS.start());
     let granted = session.run(true, |session, call, name| async move {
         session.guard.grant_lease(call, name, Grant { id, ttl_ms, owner: String::new() }).await
     });
@@ -64,7 +65,8 @@ pub(super) async fn time_to_live(
         existing(session.guard.lease(call, name, lease, keys).await)
     });
     let Some(lease) = found.await? else { return Ok(missing) };
-    let (ttl, granted_ttl) = (seconds(lease.remaining_ms), seconds(lease.ttl_ms));
+    let ttl = seconds(lease.remaining_ms);
+    let granted_ttl = seconds(lease.ttl_ms);
     Ok(wire::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys: lease.keys })
 }
 

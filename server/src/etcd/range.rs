@@ -90,9 +90,10 @@ pub(super) async fn range_stream(
     let parts = stream::try_unfold((pages, range, first), |(mut pages, range, first)| async move {
         let page = if first.is_some() { first } else { pages.next_with_retries().await? };
         let Some(kvs) = page else { return Ok(None) };
-        let head = match pages.has_ended() {
-            true => pages.head(range.clone()).await?,
-            false => RangeResponse::default(),
+        let head = if pages.has_ended() {
+            pages.head(range.clone()).await?
+        } else {
+            RangeResponse::default()
         };
         Ok(Some((RangeResponse { kvs, ..head }, (pages, range, None))))
     });
@@ -117,9 +118,10 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
 
 async fn read(session: &Arc<Session>, selection: Selection) -> Result<Output, Error> {
     let mut pages = Pages::new(session, selection.clone());
-    let keys = match selection.is_sorted() {
-        true => Box::pin(pages.sorted()).await?,
-        false => pages.measure().await?,
+    let keys = if selection.is_sorted() {
+        Box::pin(pages.sorted()).await?
+    } else {
+        pages.measure().await?
     };
     let head = pages.head(selection.range).await?;
     Ok(match keys {
@@ -206,9 +208,10 @@ impl Pages {
         if let Some(last) = rows.last().filter(|_| more) {
             self.selection.range = self.selection.range.clone().after(&last.key);
         }
-        (self.seen, self.is_exhausted) = (self.seen + rows.len() as u64, !more);
+        self.seen += rows.len() as u64;
+        self.is_exhausted = !more;
         let pairs = rows.into_iter().map(KeyValue::from);
-        let mut page = Vec::from_iter(pairs.filter(|pair| self.selection.passes(pair)));
+        let mut page: Vec<_> = pairs.filter(|pair| self.selection.passes(pair)).collect();
         self.more = page.len() > self.wanted;
         page.truncate(self.wanted);
         self.wanted -= page.len();

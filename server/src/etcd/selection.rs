@@ -54,8 +54,15 @@ impl Selection {
     }
 
     fn without_keys(self) -> Self {
-        let (target, modified, created) = (SortTarget::Key, ANY_REVISION, ANY_REVISION);
-        Self { limit: 0, keys_only: true, is_descending: false, target, modified, created, ..self }
+        Self {
+            limit: 0,
+            keys_only: true,
+            is_descending: false,
+            target: SortTarget::Key,
+            modified: ANY_REVISION,
+            created: ANY_REVISION,
+            ..self
+        }
     }
 
     /// Whether the response has another order than the store, so that all keys must be read first.

@@ -57,7 +57,8 @@ impl Store {
         if *protocol == Protocol::Grpc {
             call.timeout = header::grpc_timeout(headers, call.timeout)?;
         }
-        let (state, credentials) = (Arc::clone(state), Credentials::of_etcd(caller, headers));
+        let state = Arc::clone(state);
+        let credentials = Credentials::of_etcd(caller, headers);
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
         let requires_leader = leader::is_required(headers);
         let meters = state.etcd_meters.lock().get(&name).cloned();

@@ -159,14 +159,20 @@ fn to_compare(compare: wire::Compare) -> Result<Compare, Error> {
         Err(_) => (Relation::Less, operand(0)),
     };
     let (relation, operand) = match (target, compare.target_union) {
-        (CompareTarget::Version, Some(TargetUnion::Version(it))) => number(Operand::Writes, it),
-        (CompareTarget::Create, Some(TargetUnion::CreateRevision(it))) => {
-            number(Operand::Created, it)
+        (CompareTarget::Version, Some(TargetUnion::Version(writes))) => {
+            number(Operand::Writes, writes)
         }
-        (CompareTarget::Mod, Some(TargetUnion::ModRevision(it))) => number(Operand::Version, it),
-        (CompareTarget::Value, Some(TargetUnion::Value(it))) => (relation, Operand::Value(it)),
-        (CompareTarget::Lease, Some(TargetUnion::Lease(it))) => {
-            (relation, Operand::Lease(keys::lease(it)))
+        (CompareTarget::Create, Some(TargetUnion::CreateRevision(revision))) => {
+            number(Operand::Created, revision)
+        }
+        (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision))) => {
+            number(Operand::Version, revision)
+        }
+        (CompareTarget::Value, Some(TargetUnion::Value(value))) => {
+            (relation, Operand::Value(value))
+        }
+        (CompareTarget::Lease, Some(TargetUnion::Lease(id))) => {
+            (relation, Operand::Lease(keys::lease(id)))
         }
         (CompareTarget::Version, _) => number(Operand::Writes, 0),
         (CompareTarget::Create, _) => number(Operand::Created, 0),
@@ -243,7 +249,7 @@ impl Revisions {
 fn selected(selection: &Selection, rows: Vec<Row>, count: u64) -> wire::RangeResponse {
     let has_unread = count > rows.len() as u64 && !selection.count_only;
     let pairs = rows.into_iter().map(wire::KeyValue::from);
-    let mut kvs = Vec::from_iter(pairs.filter(|pair| selection.passes(pair)));
+    let mut kvs: Vec<_> = pairs.filter(|pair| selection.passes(pair)).collect();
     let more = selection.keep_first(&mut kvs) || has_unread;
     selection.strip(&mut kvs);
     wire::RangeResponse { header: None, kvs, more, count: count.cast_signed() }

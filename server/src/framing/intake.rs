@@ -54,8 +54,15 @@ pub(crate) struct Intake {
 
 impl Intake {
     pub(crate) fn new(body: Body, budget: &MemoryBudget, timeout: Duration) -> Self {
-        let (buffer, reservation, has_message, due) = Default::default();
-        Self { body, buffer, budget: budget.clone(), timeout, reservation, has_message, due }
+        Self {
+            body,
+            buffer: BytesMut::new(),
+            budget: budget.clone(),
+            timeout,
+            reservation: Reservation::default(),
+            has_message: false,
+            due: None,
+        }
     }
 
     /// Returns the next message, or `None` at the end of the body. `split` removes the first
@@ -89,7 +96,8 @@ impl Intake {
     /// Takes the reservation of the messages that were returned, and ends their deadline. Until
     /// then, that deadline applies to the rest of the body too.
     pub(crate) fn take(&mut self) -> Reservation {
-        (self.has_message, self.due) = (false, None);
+        self.has_message = false;
+        self.due = None;
         std::mem::take(&mut self.reservation)
     }
 

@@ -13,8 +13,15 @@ use crate::http::error::HttpError;
 pub(super) fn row(row: Row) -> kv::Row {
     let Row { key, value, version, ttl_ms, lineage } = row;
     let lineage = lineage.unwrap_or_default();
-    let (created, writes, lease) = (lineage.created, lineage.writes, lineage.lease);
-    kv::Row { key, value, version, ttl_ms, lease: lease.map(LeaseId::get), created, writes }
+    kv::Row {
+        key,
+        value,
+        version,
+        ttl_ms,
+        lease: lineage.lease.map(LeaseId::get),
+        created: lineage.created,
+        writes: lineage.writes,
+    }
 }
 
 /// Converts rows to their messages.

@@ -125,7 +125,7 @@ pub(super) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> 
 
 /// Rejects a request that announces compressed messages.
 pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
-    let Some(encoding) = headers.get(ENCODING).filter(|it| *it != "identity") else {
+    let Some(encoding) = headers.get(ENCODING).filter(|name| *name != "identity") else {
         return Ok(());
     };
     let name = String::from_utf8_lossy(encoding.as_bytes());

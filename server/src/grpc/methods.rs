@@ -85,8 +85,12 @@ fn write(
 pub(super) fn get(message: kv::GetRequest) -> Result<Get, HttpError> {
     bounds::collection(&message.collection, "collection")?;
     bounds::row_key(&message.key, "key")?;
-    let (key, consistency) = (message.key, consistency(message.stale));
-    Ok(Get { collection: message.collection, key, revision: message.revision, consistency })
+    Ok(Get {
+        collection: message.collection,
+        key: message.key,
+        revision: message.revision,
+        consistency: consistency(message.stale),
+    })
 }
 
 pub(super) fn range(message: kv::RangeRequest) -> Result<Scan, HttpError> {
@@ -166,7 +170,8 @@ impl KvRequest for Scan {
         let projection = self.projection.clone();
         let mut page = guard.scan(call, self).await?;
         let prefixes = page.take_prefixes(&projection);
-        let (rows, cursor) = (fields::rows(page.rows), page.cursor.unwrap_or_default());
+        let rows = fields::rows(page.rows);
+        let cursor = page.cursor.unwrap_or_default();
         Ok((kv::RangeResponse { rows, cursor, revision: page.revision, prefixes }, None))
     }
 }
@@ -197,7 +202,8 @@ fn write_response(
     Written { result, replay, route }: Written,
     lifetime: Lifetime,
 ) -> (kv::WriteResponse, Option<Route>) {
-    let (version, value_left_out) = (result.version(), *result.value() == Value::Omitted);
+    let version = result.version();
+    let value_left_out = *result.value() == Value::Omitted;
     let value = match result.value() {
         Value::Bytes(bytes) => Some(bytes.clone()),
         Value::None | Value::Omitted => None,

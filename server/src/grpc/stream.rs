@@ -118,7 +118,8 @@ pub(super) fn open(
     let client = client(headers)?;
     let timeout = header::grpc_timeout(headers, state.options.request_timeout)?;
     let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
-    let (credentials, opened_ms) = (guard.identity.credentials.clone(), now_ms());
+    let credentials = guard.identity.credentials.clone();
+    let opened_ms = now_ms();
     let body_budget = guard.body_budget().clone();
     let stream =
         RequestStream { state, credentials, client, timeout, opened_ms, body_budget, outbox };
@@ -171,7 +172,10 @@ impl RequestStream {
                             open.extend(requests.into_iter().map(handle));
                         }
                         Ok(None) => reads = false,
-                        Err(status) => (reads, end) = (false, Some(status)),
+                        Err(status) => {
+                            reads = false;
+                            end = Some(status);
+                        }
                     }
                 }
                 () = sleep_until(sent_at + QUIET_MAX), if reads => {
@@ -204,8 +208,8 @@ impl RequestStream {
         // A request that is older than this stream was first sent on another one, where it may have
         // been authorized and applied (H4).
         let is_repeat = request_id.is_some() && request.sent_at_ms < self.opened_ms;
-        let ambiguous = |it: HttpError| {
-            if is_repeat && AUTH_ERRORS.contains(&it.code) { it.unknown() } else { it }
+        let ambiguous = |error: HttpError| {
+            if is_repeat && AUTH_ERRORS.contains(&error.code) { error.unknown() } else { error }
         };
         let result = match request.action.map(|action| streamed(action, &self.state.options)) {
             Some(Either::Left(write)) => self

@@ -37,7 +37,7 @@ impl GrpcCall {
             let range = fields::keys(keys)?.unwrap_or_default();
             let cursor = (!cursor.is_empty()).then_some(cursor);
             let request = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
-            Ok(guard.watch(call, request).await?.map_ok(move |it| response(it, previous)))
+            Ok(guard.watch(call, request).await?.map_ok(move |message| response(message, previous)))
         })
         .await
     }

@@ -32,7 +32,8 @@ impl Guard {
     pub(crate) async fn create_store(&self, call: Call, name: String) -> Result<(), HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let missing = |_| of_read(RequestError::NoSuchCollection { name: name.clone() });
-        let call = self.checked(call, |it| it.may_write_some(&name).map_err(missing))?;
+        let call =
+            self.checked(call, |principal| principal.may_write_some(&name).map_err(missing))?;
         let created = self.state.service.create_collection(call, name, Some(Settings::ORDERED));
         created.await.map(drop).map_err(of_read)
     }
@@ -66,7 +67,9 @@ impl Guard {
         };
         let mut all =
             self.metered(call, |call| self.state.service.list_collections(call), size).await?;
-        all.retain(|(name, _)| principal.as_ref().is_none_or(|it| it.role.sees(name)));
+        all.retain(|(name, _)| {
+            principal.as_ref().is_none_or(|principal| principal.role.sees(name))
+        });
         self.allowance.spend(all.iter().map(|(name, _)| name.len()).sum());
         Ok(all)
     }

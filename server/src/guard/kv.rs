@@ -114,24 +114,28 @@ impl Guard {
         let _timer = self.trace.call(op, &scan.collection, keys);
 
         let call = self.charged(call);
-        let (service, collection) = (&*self.state.service, &scan.collection);
+        let service = &*self.state.service;
+        let collection = &scan.collection;
         let principal = self.principal(scan.consistency)?;
-        let partial = principal.filter(|it| !it.role.allows(Permission::Read, collection, b""));
+        let partial =
+            principal.filter(|principal| !principal.role.allows(Permission::Read, collection, b""));
         let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
         let size = |page: &Page| page.rows.iter().map(Row::memory_bytes).sum();
         let page = match (partial, &scan.range) {
             (None, _) => self.metered(call, |call| service.scan(call, scan.clone()), size).await,
-            (Some(it), Range::Keys(bounds))
-                if it.role.prefixes(Permission::Read, collection).count() > 0 =>
+            (Some(principal), Range::Keys(bounds))
+                if principal.role.prefixes(Permission::Read, collection).count() > 0 =>
             {
-                let prefixes =
-                    range::cut(it.role.prefixes(Permission::Read, collection), &bounds.prefix);
+                let prefixes = range::cut(
+                    principal.role.prefixes(Permission::Read, collection),
+                    &bounds.prefix,
+                );
                 let read = |call| range::page(service, call, (&scan, bounds), &prefixes);
                 Box::pin(self.metered(call, read, size)).await
             }
-            (Some(it), _) => {
+            (Some(principal), _) => {
                 return Err(
-                    it.lacks(Permission::Read, &format!("all of collection {collection:?}"))
+                    principal.lacks(Permission::Read, &format!("all of collection {collection:?}"))
                 );
             }
         }?;

@@ -138,7 +138,9 @@ impl Guard {
         let read = |call| self.state.service.list_leases(call, collection.clone());
         let size = |leases: &Vec<Lease>| leases.iter().map(Lease::memory_bytes).sum();
         let mut leases = self.metered(call, read, size).await?;
-        if let Some(principal) = principal.filter(|it| !it.role.allows(Write, &collection, b"")) {
+        if let Some(principal) =
+            principal.filter(|principal| !principal.role.allows(Write, &collection, b""))
+        {
             leases.retain(|lease| lease.owner == principal.role_name());
         }
         self.trace.add_rows(leases.len() as u64);
@@ -191,7 +193,8 @@ impl Guard {
         let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         bounds::lock_name(&lock.name)?;
         let queue = KeyRange::prefix(lock.prefix());
-        let call = self.checked(call, |it| it.may_range(Read, &lock.collection, &queue))?;
+        let call =
+            self.checked(call, |principal| principal.may_range(Read, &lock.collection, &queue))?;
         let read = |call| self.state.service.lock_holder(call, lock.clone());
         let size = |holder: &Option<Holder>| {
             holder.as_ref().map_or(0, |holder| holder.key.len() + holder.value.len())
@@ -222,7 +225,7 @@ impl Guard {
         let filter = LockFilter { names, readable, limit: limit.try_into().unwrap_or(u32::MAX) };
         let read = |call| self.state.service.list_locks(call, collection.clone(), filter.clone());
         let page = self.metered(call, read, LockPage::memory_bytes).await?;
-        let keys = page.locks.iter().map(|it| it.holder.key.len() + range::bytes(&it.queue));
+        let keys = page.locks.iter().map(|lock| lock.holder.key.len() + range::bytes(&lock.queue));
         self.trace.add_rows(page.locks.len() as u64);
         self.spend_on_response(keys.sum());
         Ok(page)
@@ -246,7 +249,8 @@ impl Guard {
             return check(&principal).map(|()| self.sign(call, &principal));
         }
         check(&principal)?;
-        let (deadline, mut found) = (Instant::now() + call.timeout, Vec::new());
+        let deadline = Instant::now() + call.timeout;
+        let mut found = Vec::new();
         let left = || deadline.saturating_duration_since(Instant::now());
         for id in leases {
             let read = |keys| {
@@ -295,6 +299,9 @@ impl Guard {
     fn owned(&self, grant: Grant) -> Result<Grant, HttpError> {
         bounds::lease_ttl(grant.ttl_ms)?;
         let principal = self.principal(Consistency::Linearizable)?;
-        Ok(Grant { owner: principal.map(|it| it.role_name().into()).unwrap_or_default(), ..grant })
+        Ok(Grant {
+            owner: principal.map(|principal| principal.role_name().into()).unwrap_or_default(),
+            ..grant
+        })
     }
 }

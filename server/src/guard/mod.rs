@@ -167,8 +167,8 @@ impl Guard {
     }
 
     pub(crate) fn actor(&self, principal: &str) -> Arc<Actor> {
-        let (address, node) =
-            (self.identity.credentials.address.to_string(), self.state.options.node.clone());
+        let address = self.identity.credentials.address.to_string();
+        let node = self.state.options.node.clone();
         Arc::new(Actor { principal: principal.to_owned(), address, node })
     }
 

@@ -21,7 +21,8 @@ impl Guard {
         call: Call,
         transaction: Transaction,
     ) -> Result<Transacted, HttpError> {
-        let (collection, txn) = (transaction.collection(), transaction.txn());
+        let collection = transaction.collection();
+        let txn = transaction.txn();
         let (op, keys) = describe::txn(txn);
         let _timer = self.trace.call(op, collection, keys);
 
@@ -30,10 +31,11 @@ impl Guard {
         let leases = transaction.leases().collect();
         let call = self.checked_with_leases(call, collection, leases, check).await?;
         let principal = self.principal(transaction.consistency())?;
-        let partial = principal.filter(|it| !it.role.allows(Read, collection, b""));
+        let partial = principal.filter(|principal| !principal.role.allows(Read, collection, b""));
         let partial = partial.map(|principal| (principal, transaction.clone()));
 
-        let (bytes, writes) = (txn.bytes(), !txn.is_read_only());
+        let bytes = txn.bytes();
+        let writes = !txn.is_read_only();
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
         self.spend_on_request(bytes);
         let failed = |failure: RequestError| HttpError::from_service(&failure, writes);
@@ -58,7 +60,8 @@ impl Guard {
 fn may_run(principal: &Principal, collection: &str, txn: &Txn) -> Result<(), HttpError> {
     // Even an empty transaction returns the revision.
     principal.may_see(collection)?;
-    txn.all_compares().try_for_each(|it| principal.may_range(Read, collection, &it.range))?;
+    txn.all_compares()
+        .try_for_each(|compare| principal.may_range(Read, collection, &compare.range))?;
     for op in txn.all_ops() {
         match op {
             TxnOp::Read(read) | TxnOp::Select(read) => {

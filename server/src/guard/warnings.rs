@@ -22,7 +22,7 @@ impl ServerState {
             Enforcement::On { auth, may_be_old } => {
                 let anonymous = auth.roles.get(ANONYMOUS);
                 let is_open =
-                    anonymous.is_some_and(|it| it.allows(Permission::Admin, EVERYTHING, b""));
+                    anonymous.is_some_and(|role| role.allows(Permission::Admin, EVERYTHING, b""));
                 (true, is_open, may_be_old)
             }
         };
@@ -34,7 +34,7 @@ impl ServerState {
         let mut logged = Vec::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            let warnings = Vec::from_iter(self.auth_status().warnings());
+            let warnings: Vec<_> = self.auth_status().warnings().collect();
             for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
                 tracing::warn!("{warning}");
             }

@@ -108,7 +108,7 @@ impl Guard {
         let open = |call| self.state.service.observe_lock(call, lock.clone());
         let holders = self.metered(self.charged(call), open, |_| 0).await?;
         Ok(subscription.guard(holders, |holder: &Option<Holder>| Cost {
-            bytes: holder.as_ref().map_or(0, |it| it.key.len() + it.value.len()),
+            bytes: holder.as_ref().map_or(0, |holder| holder.key.len() + holder.value.len()),
             events: 0,
         }))
     }
@@ -152,7 +152,9 @@ impl Guard {
 impl Subscription {
     fn authorize(&self) -> Result<(), HttpError> {
         let principal = self.identity.principal(&*self.state.service, Consistency::Linearizable)?;
-        principal.map_or(Ok(()), |it| it.may_range(Permission::Read, &self.collection, &self.range))
+        principal.map_or(Ok(()), |principal| {
+            principal.may_range(Permission::Read, &self.collection, &self.range)
+        })
     }
 
     /// Wraps the service's stream, which is dropped with the first error.

@@ -53,12 +53,11 @@ impl HttpError {
         code: &'static str,
         text: impl Into<Cow<'static, str>>,
     ) -> Self {
-        let (text, applied) = (text.into(), Applied::No);
         Self {
             status,
             code,
-            text,
-            applied,
+            text: text.into(),
+            applied: Applied::No,
             retryable: false,
             retry_after_ms: 0,
             limit: None,

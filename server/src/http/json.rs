@@ -28,9 +28,12 @@ pub(crate) fn row<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, 
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError> {
-    let invalid = |error: serde_json::Error| match error.is_data() {
-        true => wrong(&error.to_string(), example),
-        false => wrong(&format!("{NOT_JSON}: {error}"), example),
+    let invalid = |error: serde_json::Error| {
+        if error.is_data() {
+            wrong(&error.to_string(), example)
+        } else {
+            wrong(&format!("{NOT_JSON}: {error}"), example)
+        }
     };
     // Serde would also read the fields from an array.
     if !body.trim_ascii_start().starts_with(b"{") {
@@ -39,10 +42,11 @@ fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T, HttpError
     }
     let mut json = serde_json::Deserializer::from_slice(body);
     let parsed = serde_path_to_error::deserialize(&mut json).map_err(|error| {
-        match error.inner().is_data() {
+        if error.inner().is_data() {
             // This text starts with the field's path.
-            true => wrong(&error.to_string(), example),
-            false => invalid(explain(body, error.into_inner())),
+            wrong(&error.to_string(), example)
+        } else {
+            invalid(explain(body, error.into_inner()))
         }
     })?;
     json.end().map(|()| parsed).map_err(invalid)

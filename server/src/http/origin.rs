@@ -110,7 +110,8 @@ impl Origin {
 /// The host that the client requested. `None` if the gateway of release 0.1.0 has replaced it.
 fn host<'r, B>(caller: &Caller, request: &'r Request<B>) -> Option<&'r str> {
     let headers = request.headers();
-    if caller.is_proxy && [PROXY_HOST, PROXY_REQUEST].iter().any(|it| headers.contains_key(it)) {
+    if caller.is_proxy && [PROXY_HOST, PROXY_REQUEST].iter().any(|name| headers.contains_key(name))
+    {
         return headers.get(PROXY_HOST).map(|host| host.to_str().unwrap_or_default());
     }
     let named = headers.get(HOST).and_then(|host| host.to_str().ok());

@@ -36,7 +36,9 @@ impl<'q> Query<'q> {
     /// Returns every parameter as it was sent, for routes that ignore those they do not know.
     pub(crate) fn raw(query: Option<&'q str>) -> impl Iterator<Item = (&'q str, Option<&'q str>)> {
         let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
-        pairs.map(|pair| pair.split_once('=').map_or((pair, None), |it| (it.0, Some(it.1))))
+        pairs.map(|pair| {
+            pair.split_once('=').map_or((pair, None), |(name, value)| (name, Some(value)))
+        })
     }
 
     /// Returns whether the query has this parameter, whatever its value and the other parameters.
@@ -51,7 +53,8 @@ impl<'q> Query<'q> {
 
     /// The value as text.
     pub(crate) fn text(&self, name: &str) -> Result<Option<&str>, HttpError> {
-        let value = self.0.get(name).map(|it| str::from_utf8(it.as_deref().unwrap_or_default()));
+        let value =
+            self.0.get(name).map(|value| str::from_utf8(value.as_deref().unwrap_or_default()));
         value.transpose().map_err(|_| wrong(name, "is not UTF-8"))
     }
 
@@ -110,7 +113,8 @@ pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
     let mut pieces = text.as_bytes().split(|byte| *byte == b'%');
     let mut bytes = pieces.next()?.to_vec();
     for piece in pieces {
-        let ((digits, rest), mut byte) = (piece.split_at_checked(2)?, [0]);
+        let (digits, rest) = piece.split_at_checked(2)?;
+        let mut byte = [0];
         hex::decode_to_slice(digits, &mut byte).ok()?;
         bytes.extend(byte.iter().chain(rest));
     }

@@ -71,7 +71,8 @@ where
         requests: tonic::Request<Streaming<Request>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
         let (outbox, responses) = mpsc::channel(PIECES_WAITING);
-        let (mut requests, handler) = (requests.into_inner(), self.0.clone());
+        let mut requests = requests.into_inner();
+        let handler = self.0.clone();
         let permits = Arc::new(Semaphore::new(REQUESTS_OPEN_MAX));
         // The requests that have no response yet. The lock is held for a look-up only.
         let running = Arc::new(Mutex::new(HashMap::<u64, AbortHandle>::new()));
@@ -84,7 +85,8 @@ where
                     running.lock().get(&request.cancel).inspect(|handler| handler.abort());
                     continue;
                 }
-                let (number, outbox) = (request.number, outbox.clone());
+                let number = request.number;
+                let outbox = outbox.clone();
                 let Some(request) = unpacked(request) else {
                     let _gone = outbox.send(Ok(not_http(number))).await;
                     continue;
@@ -126,7 +128,8 @@ fn unpacked(request: Request) -> Option<HttpRequest<Bytes>> {
 
 fn not_http(number: u64) -> Answer {
     let status = StatusCode::BAD_REQUEST.as_u16().into();
-    let (headers, body) = (Bytes::from_static(b"rdb-applied:no\n"), Bytes::from_static(b"no HTTP"));
+    let headers = Bytes::from_static(b"rdb-applied:no\n");
+    let body = Bytes::from_static(b"no HTTP");
     Answer { number, status, headers, body, ..<_>::default() }
 }
 
@@ -145,7 +148,8 @@ where
     let status = head.status.as_u16().into();
     let mut piece =
         Answer { number, status, headers: headers::written(&head.headers), ..<_>::default() };
-    let (mut data, mut has_ended) = (Bytes::new(), false);
+    let mut data = Bytes::new();
+    let mut has_ended = false;
     loop {
         if data.is_empty() {
             let Ok(frame) = body.frame().await.transpose() else {

@@ -48,9 +48,14 @@ pub(crate) struct Reply {
 impl Reply {
     /// A response without a body.
     pub(crate) fn bare(status: StatusCode) -> Self {
-        let headers = HeaderMap::with_capacity(headers::USUAL);
-        let (body, reservation) = (Bytes::new(), Reservation::default());
-        Self { status, headers, body, code: OK, reservation, stream: None }
+        Self {
+            status,
+            headers: HeaderMap::with_capacity(headers::USUAL),
+            body: Bytes::new(),
+            code: OK,
+            reservation: Reservation::default(),
+            stream: None,
+        }
     }
 
     /// A 200 response with a body of this media type.

@@ -140,7 +140,7 @@ impl Server {
         self.state.etcd_ports.lock().extend(etcd_store.clone().map(|store| (port, store)));
         let is_etcd = etcd_store.is_some();
         let is_exposed =
-            listener.local_addr().is_ok_and(|it| !it.ip().to_canonical().is_loopback());
+            listener.local_addr().is_ok_and(|address| !address.ip().to_canonical().is_loopback());
         if is_etcd && is_exposed && tls.is_none() {
             self.state.plaintext.record_port(port);
         }

@@ -124,8 +124,9 @@ pub(super) fn key_range(fields: [Option<Bytes>; 4]) -> Result<Option<KeyRange>, 
         }
         [None, None, start, end] => {
             // A bound may be one byte longer than a key, to start or end right after any key.
-            let length =
-                |it: &Option<Bytes>| it.as_ref().map_or(0, |it| it.len().saturating_sub(1));
+            let length = |bound: &Option<Bytes>| {
+                bound.as_ref().map_or(0, |bound| bound.len().saturating_sub(1))
+            };
             bounds::key(length(&start), "start")?;
             bounds::key(length(&end), "end")?;
             KeyRange { start: start.unwrap_or_default(), end }

@@ -169,7 +169,8 @@ async fn read(
 }
 
 async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpError> {
-    let (operation, lifetime) = (write.operation(), write.lifetime());
+    let operation = write.operation();
+    let lifetime = write.lifetime();
     let creates = operation.condition() == Some(&Condition::Absent);
     let computes = matches!(operation, Operation::Append { .. } | Operation::Increment { .. });
     let (written, shown) = guard.write(call, write).await?;
@@ -185,9 +186,10 @@ async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpErr
         }
     };
     let reply = reply.echo(lifetime, &written.result);
-    Ok(match computes {
-        true => reply.of_write(&written, shown),
-        false => reply.of_row(written.route.as_ref(), version).replay(written.replay),
+    Ok(if computes {
+        reply.of_write(&written, shown)
+    } else {
+        reply.of_row(written.route.as_ref(), version).replay(written.replay)
     })
 }
 

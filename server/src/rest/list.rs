@@ -101,7 +101,8 @@ pub(super) fn parse(collection: String, request: &mut Request<'_>) -> Result<Lis
     let number = |name| if text(name)?.is_some() { query.number(name) } else { Ok(None) };
     let end = Some(key("end")?).filter(|end| !end.is_empty());
     let keys = Bounds { start: key("start")?, end, prefix: key("prefix")? };
-    let (revision, consistency) = (number("revision")?, query.consistency()?);
+    let revision = number("revision")?;
+    let consistency = query.consistency()?;
     let delimiter = query.bytes("delimiter").unwrap_or_default();
     let projection = bounds::projection(&keys.prefix, delimiter, query.flag("keys_only")?)?;
     if query.flag("count")? {
@@ -118,7 +119,8 @@ pub(super) fn parse(collection: String, request: &mut Request<'_>) -> Result<Lis
         return Ok(Listing::Count(Count { collection, range, revision, consistency }));
     }
     let limit = bounds::rows(number("limit")?, "limit")?;
-    let (range, cursor) = (Range::Keys(keys), text("cursor")?.map(str::to_owned));
+    let range = Range::Keys(keys);
+    let cursor = text("cursor")?.map(str::to_owned);
     let weight = |media_type| quality(&request.head.headers, media_type);
     let lines = weight(JSON_LINES).max(weight("application/jsonl"));
     let format = match text("format")? {
@@ -153,7 +155,8 @@ fn reply(mut page: Page, projection: &Projection, format: PageFormat) -> Reply {
     let taken = page.take_prefixes(projection);
     let rows = page.rows.iter().map(JsonRow::from);
     let prefixes = taken.iter().map(CommonPrefix::from);
-    let (cursor, revision) = (page.cursor.as_deref(), page.revision);
+    let cursor = page.cursor.as_deref();
+    let revision = page.revision;
     let mut reply = match format {
         PageFormat::Json => {
             let prefixes = projection.delimiter.is_some().then(|| prefixes.collect());

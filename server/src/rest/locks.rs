@@ -69,7 +69,8 @@ pub(crate) struct HolderMessage<'h> {
 impl<'h> From<&'h Holder> for LockHolder<'h> {
     fn from(Holder { key, lease, value, token }: &'h Holder) -> Self {
         let encoding = Encoding::of([key, value]);
-        let (key, value) = (encoding.encode(key), encoding.encode(value));
+        let key = encoding.encode(key);
+        let value = encoding.encode(value);
         Self { key, value, encoding, lease: lease.map(String::from), token: *token }
     }
 }
@@ -115,7 +116,8 @@ struct ListedContender<'c> {
 
 impl<'l> From<&'l Lock> for ListedLock<'l> {
     fn from(Lock { name, holder, queue, waiting }: &'l Lock) -> Self {
-        let (encoding, queue) = (Encoding::of([name]), queue.iter().map(Into::into).collect());
+        let encoding = Encoding::of([name]);
+        let queue = queue.iter().map(Into::into).collect();
         let name = encoding.encode(name);
         Self { name, encoding, holder: holder.into(), queue, waiting: *waiting }
     }
@@ -123,7 +125,8 @@ impl<'l> From<&'l Lock> for ListedLock<'l> {
 
 impl<'c> From<&'c Row> for ListedContender<'c> {
     fn from(row: &'c Row) -> Self {
-        let (encoding, lease) = (Encoding::of([&row.key]), row.lease().map(String::from));
+        let encoding = Encoding::of([&row.key]);
+        let lease = row.lease().map(String::from);
         let created = row.lineage.map_or(0, |lineage| lineage.created);
         Self { key: encoding.encode(&row.key), encoding, lease, created }
     }
@@ -131,8 +134,8 @@ impl<'c> From<&'c Row> for ListedContender<'c> {
 
 /// Handles `GET /v1/locks/C`. A cursor is the name of the previous page's last lock, in hex.
 pub(crate) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
-    let (collection, query) =
-        (request.collection()?, request.query(&["prefix", "limit", "cursor"])?);
+    let collection = request.collection()?;
+    let query = request.query(&["prefix", "limit", "cursor"])?;
     let prefix = query.bytes("prefix").unwrap_or_default();
     bounds::key(prefix.len(), "prefix")?;
     let limit = bounds::rows(query.number("limit")?.or(Some(LOCKS_DEFAULT)), "limit")?;
@@ -149,7 +152,8 @@ pub(crate) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
 
 /// Handles `POST /v1/locks/C/NAME`.
 pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
-    let (lock, query) = (lock_in_path(&request)?, request.query(&["ttl_ms", "lease", "wait"])?);
+    let lock = lock_in_path(&request)?;
+    let query = request.query(&["ttl_ms", "lease", "wait"])?;
     let lease = match query.lifetime()? {
         Lifetime::Ttl(ttl_ms) => LockLease::New(Grant { id: None, ttl_ms, owner: String::new() }),
         Lifetime::Lease(id) => LockLease::Existing(id),
@@ -166,7 +170,8 @@ pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let locked = request.run(|guard, call| async move {
         let LockState { lease, ttl_ms, key, token, replay } =
             guard.lock(call, LockRequest { lock, lease, value, wait }).await?;
-        let (lease, encoding) = (lease.into(), Encoding::of([&key]));
+        let lease = lease.into();
+        let encoding = Encoding::of([&key]);
         let contender = Contender { lease, ttl_ms, key: encoding.encode(&key), encoding, token };
         let status = if token.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
         Ok(Reply::json(&contender).status(status).replay(replay))
@@ -186,7 +191,8 @@ pub(crate) async fn unlock(request: Request<'_>) -> Result<Reply, HttpError> {
 
 /// Handles `GET /v1/locks/C/NAME`, which returns the holder or streams it.
 pub(crate) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
-    let (lock, query) = (lock_in_path(&request)?, request.query(HOLDER_PARAMETERS)?);
+    let lock = lock_in_path(&request)?;
+    let query = request.query(HOLDER_PARAMETERS)?;
     if query.flag("watch")? {
         let opening = Opening::new(&request, &query)?;
         let observed = request.run(|guard, call| async move {

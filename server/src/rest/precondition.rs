@@ -60,9 +60,14 @@ impl Preconditions {
                 Condition::NotAmong([not, &[0][..]].concat())
             }
             (Some(Tags::Versions(versions)), _) => {
-                match Vec::from_iter(versions.iter().copied().filter(|it| self.none_matches(*it))) {
-                    one if one.len() == 1 => Condition::Version(one.into_iter().sum()),
-                    versions => Condition::Among(versions),
+                let allowed: Vec<_> = versions
+                    .iter()
+                    .copied()
+                    .filter(|version| self.none_matches(*version))
+                    .collect();
+                match allowed.as_slice() {
+                    [version] => Condition::Version(*version),
+                    _ => Condition::Among(allowed),
                 }
             }
         }
@@ -74,7 +79,7 @@ impl Tags {
     fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, HttpError> {
         let values = headers.get_all(name).iter();
         let tags = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-        let tags = Vec::from_iter(tags.map(<[u8]>::trim_ascii).take(CONDITION_VERSIONS_MAX));
+        let tags: Vec<_> = tags.map(<[u8]>::trim_ascii).take(CONDITION_VERSIONS_MAX).collect();
         if tags.len() == CONDITION_VERSIONS_MAX {
             let text =
                 format!("header {name} has {CONDITION_VERSIONS_MAX} tags or more: name fewer");

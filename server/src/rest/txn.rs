@@ -90,8 +90,10 @@ pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let writes = !transaction.txn().is_read_only();
     let ran = request.run_as(writes, |guard, call| async move {
         let done = guard.txn(call, transaction).await?;
-        let (succeeded, revision) = (done.succeeded, done.revision);
-        let results = done.results.as_ref().map(|it| shapes.render(succeeded, it, revision));
+        let succeeded = done.succeeded;
+        let revision = done.revision;
+        let results =
+            done.results.as_ref().map(|results| shapes.render(succeeded, results, revision));
         let results_omitted = results.is_none();
         let response = TxnResponse { succeeded, revision, results, results_omitted };
         let mut reply = match Reply::large_json(&response, guard.account()) {

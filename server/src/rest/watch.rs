@@ -86,7 +86,8 @@ pub(crate) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
         Some(id) => Some(String::from_utf8_lossy(id.as_bytes()).into_owned()),
         None => query.text("cursor")?.filter(|cursor| !cursor.is_empty()).map(str::to_owned),
     };
-    let (range, previous) = (range.unwrap_or_default(), query.flag("previous")?);
+    let range = range.unwrap_or_default();
+    let previous = query.flag("previous")?;
     let watch = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
     let extras = Extras { previous, times: query.flag("times")? };
     let opening = Opening::new(&request, &query)?;
@@ -130,13 +131,12 @@ fn event(change: &Event, extras: Extras) -> Segments {
             WatchEvent::Put { row: json_row(row), previous: previous.map(json_row), time_ms }
         }
         EventKind::Delete(cause) => {
-            let (encoding, version) = (Encoding::of([&row.key]), row.version);
-            let (key, cause) = (encoding.encode(&row.key), cause.name());
+            let encoding = Encoding::of([&row.key]);
             WatchEvent::Delete {
-                key,
+                key: encoding.encode(&row.key),
                 encoding,
-                version,
-                cause,
+                version: row.version,
+                cause: cause.name(),
                 previous: previous.map(json_row),
                 time_ms,
             }

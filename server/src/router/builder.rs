@@ -132,6 +132,7 @@ impl Methods {
             Method::GET => "GET, HEAD",
             _ => method.as_str(),
         });
-        Vec::from_iter(names).join(", ").try_into().expect("the names of methods are ASCII")
+        let names: Vec<_> = names.collect();
+        names.join(", ").try_into().expect("the names of methods are ASCII")
     }
 }

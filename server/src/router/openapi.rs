@@ -135,7 +135,7 @@ fn schemas() -> Map<String, Value> {
     }
     // This is how schemars resolves a conflict within one direction.
     let numbered =
-        all.keys().find(|it| it.strip_suffix('2').is_some_and(|it| all.contains_key(it)));
+        all.keys().find(|name| name.strip_suffix('2').is_some_and(|name| all.contains_key(name)));
     assert_eq!(numbered, None, "two types have the same schema name");
     all.values_mut().for_each(variants::merge);
     merge_extensions(all)
@@ -161,13 +161,14 @@ fn simplify(schema: &mut Schema) {
     let text = |value: &Value| value.as_str().unwrap_or_default().replace('\n', " ");
     let mut description = schema.remove("description").as_ref().map(text).unwrap_or_default();
     let variants = schema.get("oneOf").and_then(Value::as_array).cloned().unwrap_or_default();
-    if !variants.is_empty() && variants.iter().all(|it| it["const"].is_string()) {
+    if !variants.is_empty() && variants.iter().all(|variant| variant["const"].is_string()) {
         description.push('\n');
-        for it in &variants {
-            description += &format!("\n* `{}`: {}", text(&it["const"]), text(&it["description"]));
+        for variant in &variants {
+            description +=
+                &format!("\n* `{}`: {}", text(&variant["const"]), text(&variant["description"]));
         }
         // An enum with `unknown` may gain values, which clients must not reject.
-        let values = Vec::from_iter(variants.iter().map(|it| it["const"].clone()));
+        let values: Vec<_> = variants.iter().map(|variant| variant["const"].clone()).collect();
         let keyword = if values.contains(&json!("unknown")) { "examples" } else { "enum" };
         schema.remove("oneOf");
         schema.insert("type".to_owned(), "string".into());
@@ -213,14 +214,21 @@ fn omitted(schema: &mut Schema) {
 /// Formats `value` with this indentation, for a line on which `used` columns are taken.
 fn render(value: &Value, indent: usize, used: usize) -> String {
     let (open, items, close) = match value {
-        Value::Array(items) => ('[', Vec::from_iter(items.iter().map(|it| (None, it))), ']'),
-        Value::Object(fields) => ('{', fields.iter().map(|(k, it)| (Some(k), it)).collect(), '}'),
+        Value::Array(items) => {
+            ('[', items.iter().map(|item| (None, item)).collect::<Vec<_>>(), ']')
+        }
+        Value::Object(fields) => {
+            ('{', fields.iter().map(|(k, item)| (Some(k), item)).collect(), '}')
+        }
         scalar => return scalar.to_string(),
     };
-    let items = Vec::from_iter(items.into_iter().map(|(key, item)| {
-        let key = key.map_or(String::new(), |key| format!("{}: ", json!(key)));
-        format!("{key}{}", render(item, indent + 2, indent + 2 + key.len()))
-    }));
+    let items: Vec<_> = items
+        .into_iter()
+        .map(|(key, item)| {
+            let key = key.map_or(String::new(), |key| format!("{}: ", json!(key)));
+            format!("{key}{}", render(item, indent + 2, indent + 2 + key.len()))
+        })
+        .collect();
     let line = format!("{open}{}{close}", items.join(", "));
     if used + line.len() < WIDTH_MAX && !line.contains('\n') {
         return line;
@@ -243,7 +251,8 @@ fn the_openapi_schemas_are_those_of_the_types() {
 
 #[test]
 fn the_openapi_paths_refer_to_schemas_that_exist_and_define_no_objects() {
-    let (by_hand, schemas) = (OPENAPI.split_once(SCHEMAS_KEY).unwrap().0, schemas());
+    let by_hand = OPENAPI.split_once(SCHEMAS_KEY).unwrap().0;
+    let schemas = schemas();
     for rest in by_hand.split("#/components/schemas/").skip(1) {
         let name = rest.split('"').next().unwrap();
         assert!(schemas.contains_key(name), "no type has the schema name {name}");
@@ -259,7 +268,7 @@ fn the_openapi_document_suits_generated_clients() {
     for (path, item) in document["paths"].as_object().unwrap() {
         assert_eq!(item["head"]["parameters"], item["get"]["parameters"], "{path}");
         let mut parameters = item["get"]["parameters"].as_array().into_iter().flatten();
-        assert!(parameters.all(|it| it["schema"]["default"].is_null()), "{path}");
+        assert!(parameters.all(|parameter| parameter["schema"]["default"].is_null()), "{path}");
     }
     // `Value` sorts keys, so the order is read from the text.
     for content in OPENAPI.split(r#""content": {"#).skip(1) {

@@ -146,7 +146,7 @@ fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
     let list = match Shards::deserialize(json)? {
         Shards::List(list) => list,
         Shards::One(shard) => shard.to_string(),
-        Shards::Several(shards) => Vec::from_iter(shards.iter().map(u64::to_string)).join(","),
+        Shards::Several(shards) => shards.iter().map(u64::to_string).collect::<Vec<_>>().join(","),
     };
     let shards: ShardSet = list.parse().map_err(Error::custom)?;
     if shards.is_empty() { Err(Error::custom("the body names no shard")) } else { Ok(shards) }
@@ -155,7 +155,8 @@ fn shards<'de, D: Deserializer<'de>>(json: D) -> Result<ShardSet, D::Error> {
 pub(super) fn settings(body: &[u8]) -> Result<AdminRequest, HttpError> {
     let example = r#"{"replicas":3,"replace_after_ms":null}"#;
     let patch: SettingsChange = object(body, example)?;
-    let mut settings = Vec::from_iter(patch.replicas.map(|it| Setting::Replicas(it.0)));
+    let mut settings = Vec::new();
+    settings.extend(patch.replicas.map(|count| Setting::Replicas(count.0)));
     settings.extend(patch.replace_after_ms.map(Setting::ReplaceAfterMs));
     let mut placement = PlacementChange::default();
     placement.leader_zone = patch.leader_zone.map(|zone| zone.filter(|name| !name.is_empty()));

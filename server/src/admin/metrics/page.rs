@@ -175,8 +175,9 @@ fn of_certificates(page: &mut Exposition, state: &ServerState) {
 fn of_cluster(page: &mut Exposition, status: &Status) {
     // A removed node gets no more updates, so its view would raise alerts forever.
     let overview = status.cluster.as_ref();
-    let overview = overview.filter(|it| it.nodes.iter().any(|node| node.node_id == status.node_id));
-    page.optional(&metric::CLUSTER_VERSION, overview.map(|it| it.version));
+    let overview = overview
+        .filter(|overview| overview.nodes.iter().any(|node| node.node_id == status.node_id));
+    page.optional(&metric::CLUSTER_VERSION, overview.map(|overview| overview.version));
     let mut nodes = page.family(&metric::NODES);
     if let Some(overview) = overview {
         for state in NodeState::ALL {
@@ -184,12 +185,13 @@ fn of_cluster(page: &mut Exposition, status: &Status) {
             nodes.sample(&[&state.to_string()], count);
         }
     }
-    page.optional(&metric::STEPS, overview.map(|it| it.steps.len()));
+    page.optional(&metric::STEPS, overview.map(|overview| overview.steps.len()));
     let mut groups = page.family(&metric::GROUPS);
     if let Some(overview) = overview {
         for state in GroupState::ALL {
             let data = overview.groups.iter().filter(|group| group.gid != GroupId::META.0);
-            groups.sample(&[&state.to_string()], data.filter(|it| it.state == *state).count());
+            groups
+                .sample(&[&state.to_string()], data.filter(|group| group.state == *state).count());
         }
     }
     page.optional(&metric::SHARDS, overview.map(shards_pending));
@@ -215,7 +217,7 @@ fn of_zones(page: &mut Exposition, status: Status, diagnostics: Diagnostics) {
 
 /// A shard that moves twice counts once.
 fn shards_pending(overview: &Overview) -> usize {
-    overview.transfers.iter().fold(ShardSet::default(), |all, it| all | it.shards).len()
+    overview.transfers.iter().fold(ShardSet::default(), |all, transfer| all | transfer.shards).len()
 }
 
 fn of_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics) {
@@ -296,22 +298,25 @@ fn of_disk(page: &mut Exposition, metrics: &Metrics) {
         used.sample(&["snapshots"], states().filter_map(|s| s.snapshot_bytes).sum::<u64>());
     }
     let Metrics { space, scrub, .. } = metrics;
-    page.optional(&metric::STORAGE_FREE, space.map(|it| it.free_bytes));
-    page.optional(&metric::STORAGE_RESERVE, space.map(|it| it.reserve_bytes));
-    page.optional(&metric::SCRUB_ROWS, scrub.map(|it| it.rows));
-    page.optional(&metric::SCRUB_PASSES, scrub.map(|it| it.passes));
-    page.optional(&metric::SCRUB_LAST, scrub.and_then(|it| it.last_pass_ms).map(|ms| ms / 1_000));
+    page.optional(&metric::STORAGE_FREE, space.map(|space| space.free_bytes));
+    page.optional(&metric::STORAGE_RESERVE, space.map(|space| space.reserve_bytes));
+    page.optional(&metric::SCRUB_ROWS, scrub.map(|scrub| scrub.rows));
+    page.optional(&metric::SCRUB_PASSES, scrub.map(|scrub| scrub.passes));
+    page.optional(
+        &metric::SCRUB_LAST,
+        scrub.and_then(|scrub| scrub.last_pass_ms).map(|ms| ms / 1_000),
+    );
 }
 
 pub(super) fn of_process(page: &mut Exposition) {
     let process = platform::usage::Usage::read();
     let now = clock::now_seconds();
-    page.optional(&metric::CPU, process.map(|it| it.cpu_seconds));
-    page.optional(&metric::MEMORY, process.map(|it| it.resident_bytes));
-    page.optional(&metric::DESCRIPTORS, process.map(|it| it.descriptors));
-    page.optional(&metric::DESCRIPTORS_MAX, process.and_then(|it| it.descriptors_max));
-    page.optional(&metric::THREADS, process.map(|it| it.threads));
-    page.optional(&metric::PROCESS_START, process.map(|it| now - it.age_seconds));
+    page.optional(&metric::CPU, process.map(|process| process.cpu_seconds));
+    page.optional(&metric::MEMORY, process.map(|process| process.resident_bytes));
+    page.optional(&metric::DESCRIPTORS, process.map(|process| process.descriptors));
+    page.optional(&metric::DESCRIPTORS_MAX, process.and_then(|process| process.descriptors_max));
+    page.optional(&metric::THREADS, process.map(|process| process.threads));
+    page.optional(&metric::PROCESS_START, process.map(|process| now - process.age_seconds));
 }
 
 /// Writes one integer sample per group.

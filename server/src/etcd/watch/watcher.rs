@@ -107,7 +107,7 @@ impl Watcher {
         self.position = message.cursor.parse().unwrap_or(sent).min(ceiling);
         let due =
             message.events.iter().filter(|event| (sent + 1..=ceiling).contains(&event.row.version));
-        let events = Vec::from_iter(due.filter(|event| self.wants(event)).cloned());
+        let events: Vec<_> = due.filter(|event| self.wants(event)).cloned().collect();
         let is_progress_due =
             self.is_quiet() && self.position > 0 && !self.is_in_future(self.position);
         if events.is_empty() && !is_progress_due {

@@ -299,11 +299,15 @@ impl TxnOperation {
                 let read = RangeRead { revision, ..RangeRead::key(row_key(key, encoding)?) };
                 (TxnOp::Read(read), Shape::Get)
             }
-            Self::Range(it) => {
-                let range = range([it.key, it.prefix, it.start, it.end], it.encoding)?;
-                let limit = u32::try_from(bounds::rows(it.limit, "limit")?).unwrap_or(u32::MAX);
-                let (range, revision) = (range.unwrap_or_default(), it.revision);
-                let read = RangeRead { range, revision, limit, keys_only: it.keys_only };
+            Self::Range(scan) => {
+                let range = range([scan.key, scan.prefix, scan.start, scan.end], scan.encoding)?;
+                let limit = u32::try_from(bounds::rows(scan.limit, "limit")?).unwrap_or(u32::MAX);
+                let read = RangeRead {
+                    range: range.unwrap_or_default(),
+                    revision: scan.revision,
+                    limit,
+                    keys_only: scan.keys_only,
+                };
                 (TxnOp::Read(read), Shape::Other)
             }
             Self::Put(write) => {
@@ -313,16 +317,21 @@ impl TxnOperation {
             Self::Update(update) => (update.convert()?, Shape::Other),
             Self::Push(push) => (push.convert()?, Shape::Other),
             Self::Append(write) => (write.convert(Operation::append)?, Shape::Other),
-            Self::Increment(it) => {
-                let (key, by) = (row_key(it.key, it.encoding)?, it.by.unwrap_or(1));
-                let (operation, previous) = (Operation::Increment { key, by }, it.previous);
-                let lifetime = bounds::lifetime(it.ttl_ms, lease(it.lease)?)?;
+            Self::Increment(increment) => {
+                let key = row_key(increment.key, increment.encoding)?;
+                let by = increment.by.unwrap_or(1);
+                let operation = Operation::Increment { key, by };
+                let previous = increment.previous;
+                let lifetime = bounds::lifetime(increment.ttl_ms, lease(increment.lease)?)?;
                 (TxnOp::Write { operation, lifetime, keep: Keep::NOTHING, previous }, Shape::Other)
             }
-            Self::Delete(it) => {
-                let range = required_range([it.key, it.prefix, it.start, it.end], it.encoding)?;
-                let shape = if it.previous { Shape::DeleteWithPrevious } else { Shape::Other };
-                (TxnOp::Delete { range, previous: it.previous }, shape)
+            Self::Delete(delete) => {
+                let range = required_range(
+                    [delete.key, delete.prefix, delete.start, delete.end],
+                    delete.encoding,
+                )?;
+                let shape = if delete.previous { Shape::DeleteWithPrevious } else { Shape::Other };
+                (TxnOp::Delete { range, previous: delete.previous }, shape)
             }
             Self::Txn(nested) => {
                 let (txn, shapes) = nested.convert()?;
@@ -374,9 +383,11 @@ fn lease(id: Option<String>) -> Result<Option<LeaseId>, HttpError> {
 }
 
 fn range(fields: [Option<String>; 4], encoding: Encoding) -> Result<Option<KeyRange>, HttpError> {
-    let decode = |text: Option<String>, name| text.map(|it| encoding.decode(it, name)).transpose();
+    let decode =
+        |text: Option<String>, name| text.map(|text| encoding.decode(text, name)).transpose();
     let [key, prefix, start, end] = fields;
-    let (key, prefix) = (decode(key, "key")?, decode(prefix, "prefix")?);
+    let key = decode(key, "key")?;
+    let prefix = decode(prefix, "prefix")?;
     key_range([key, prefix, decode(start, "start")?, decode(end, "end")?])
 }
 

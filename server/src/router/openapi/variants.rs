@@ -22,7 +22,7 @@ pub(super) fn merge(schema: &mut Value) {
         for (name, field) in fields {
             merge_field(properties.entry(name).or_insert_with(|| field.clone()), field);
         }
-        let names = Vec::from_iter(fields.keys().map(String::as_str)).join("`, `");
+        let names = fields.keys().map(String::as_str).collect::<Vec<_>>().join("`, `");
         description += &format!("\n* `{names}`: {}", variant["description"].as_str().unwrap());
     }
 
@@ -31,7 +31,7 @@ pub(super) fn merge(schema: &mut Value) {
             .iter()
             .all(|variant| variant["required"].as_array().unwrap().contains(&json!(name)))
     };
-    let required = Vec::from_iter(properties.keys().filter(is_required));
+    let required: Vec<_> = properties.keys().filter(is_required).collect();
     if !required.is_empty() {
         schema["required"] = json!(required);
     }
