@@ -133,7 +133,7 @@ impl Fake {
             cluster::Node { name: "n1".into(), node_id: 1, state, replicas, ..<_>::default() };
         let goes = matches!(state, cluster::NodeState::Draining | cluster::NodeState::Leaving);
         let step = Step { gid: 1, node: "n1".into(), node_id: 1, action: cluster::Action::Drop };
-        let steps = Vec::from_iter(goes.then_some(step));
+        let steps = if goes { vec![step] } else { Vec::new() };
         status.cluster = Some(Overview { version, nodes: vec![node], steps, ..<_>::default() });
         *self.known.lock() = Some(status);
     }
@@ -198,7 +198,8 @@ fn named(call: &Call) -> Option<RequestId> {
 impl Kv for Fake {
     async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let after = self.fault(call.clone()).await?;
-        let (collection, operation) = (write.collection(), write.operation());
+        let collection = write.collection();
+        let operation = write.operation();
         let route = route(collection, operation.key());
         let fingerprint = write.action().fingerprint(collection);
         let mut world = self.world.lock();
@@ -216,7 +217,8 @@ impl Kv for Fake {
                 route: Some(route),
             });
         }
-        let (before, outcome) = (world.version, world.apply(collection, operation));
+        let before = world.version;
+        let outcome = world.apply(collection, operation);
         if outcome.number > before && write.lifetime() != Lifetime::Forever {
             world.lifetimes.insert(outcome.number, write.lifetime());
         }
@@ -270,7 +272,9 @@ impl Kv for Fake {
         rows.dedup_by(|row, kept| {
             projection.common_prefix(&kept.key).is_some_and(|prefix| row.key.starts_with(prefix))
         });
-        rows.iter_mut().filter(|it| !projection.has_value(&it.key)).for_each(|it| it.value.clear());
+        rows.iter_mut()
+            .filter(|row| !projection.has_value(&row.key))
+            .for_each(|row| row.value.clear());
         let mut bytes = 0;
         let all = rows.len();
         let page: Vec<Row> = rows
@@ -300,8 +304,9 @@ impl Kv for Fake {
     /// Returns the next of [`Script::txns`], or else a success whose results are omitted.
     async fn txn(&self, call: Call, transaction: Transaction) -> Result<Transacted, RequestError> {
         let after = self.receive(call, Received::Txn(transaction)).await?;
-        let (revision, route) = (self.world.lock().version, None);
-        let omitted = Transacted { succeeded: true, revision, results: None, replay: false, route };
+        let revision = self.world.lock().version;
+        let omitted =
+            Transacted { succeeded: true, revision, results: None, replay: false, route: None };
         after.map_or(Ok(self.script.lock().txns.pop_front().unwrap_or(omitted)), Err)
     }
 
@@ -365,7 +370,8 @@ impl Collections for Fake {
     ) -> Result<Description, RequestError> {
         self.fault(call).await?;
         let world = self.world.lock();
-        let (settings, revision) = (world.settings(&name)?, world.revision(&name, None));
+        let settings = world.settings(&name)?;
+        let revision = world.revision(&name, None);
         let mut stats = Stats { oldest_revision: revision.is_some().into(), ..Stats::default() };
         for (key, (value, _)) in world.collections.get(&name).into_iter().flatten() {
             stats.rows += 1;
@@ -432,10 +438,10 @@ impl Collections for Fake {
 }
 
 fn in_range(range: &Range, row: &Row) -> bool {
-    let within = |bounds: &Bounds, it: &Bytes| {
-        *it >= bounds.start
-            && bounds.end.as_ref().is_none_or(|end| it < end)
-            && it.starts_with(&bounds.prefix)
+    let within = |bounds: &Bounds, bytes: &Bytes| {
+        *bytes >= bounds.start
+            && bounds.end.as_ref().is_none_or(|end| bytes < end)
+            && bytes.starts_with(&bounds.prefix)
     };
     match range {
         Range::Values(bounds) => within(bounds, &row.value),

@@ -98,8 +98,10 @@ impl Auth for Fake {
     async fn change_auth(&self, call: Call, change: auth::Change) -> Result<Changed, RequestError> {
         self.fault(call.clone()).await?;
         self.grant(&change).map_err(|verdict| change.to_error(verdict))?;
-        let (mut audit, actor) = (self.audit.lock(), Arc::unwrap_or_clone(call.actor.unwrap()));
-        let (when, operation) = ((audit.len() as u64 + 1, 0), MetaOperation::Auth(change));
+        let mut audit = self.audit.lock();
+        let actor = Arc::unwrap_or_clone(call.actor.unwrap());
+        let when = (audit.len() as u64 + 1, 0);
+        let operation = MetaOperation::Auth(change);
         audit.push(Record::new(when, actor, (&operation, GroupId(0)), &<_>::default()));
         let unconfirmed = self.unconfirmed.lock().clone();
         Ok(Changed { version: self.auth.lock().version(), unconfirmed })
@@ -117,7 +119,14 @@ impl Auth for Fake {
             Start::After(number) => number,
             Start::Last(count) => (self.audit.lock().len() as u64).saturating_sub(count),
         };
-        Ok(self.audit.lock().iter().filter(|it| it.number > after).take(2).cloned().collect())
+        Ok(self
+            .audit
+            .lock()
+            .iter()
+            .filter(|record| record.number > after)
+            .take(2)
+            .cloned()
+            .collect())
     }
 
     fn enforcement(&self) -> Enforcement {
