@@ -111,7 +111,8 @@ impl Format {
     ///
     /// Never: the bodies have only strings and numbers.
     pub fn render(self, problem: &Problem<'_>, code: Code) -> (&'static str, String) {
-        let (json, message) = ("application/json", problem.detail);
+        let json = "application/json";
+        let message = problem.detail;
         let (media_type, body) = match self {
             Self::Text => return ("text/plain; charset=utf-8", message.to_owned()),
             Self::Problem => {

@@ -62,9 +62,10 @@ fn hex<T: Default + ToString>() -> Schema {
 /// The schema of a struct whose fields are all `u64`.
 fn integers<T: Default + Serialize>() -> Schema {
     let sample = json!(T::default());
-    let names = Vec::from_iter(sample.as_object().into_iter().flat_map(Map::keys));
+    let names: Vec<_> = sample.as_object().into_iter().flat_map(Map::keys).collect();
     let integer = u64::json_schema(&mut SchemaGenerator::default()).to_value();
-    let properties = Map::from_iter(names.iter().map(|name| ((*name).clone(), integer.clone())));
+    let properties: Map<_, _> =
+        names.iter().map(|name| ((*name).clone(), integer.clone())).collect();
     json_schema!({"type": "object", "required": names, "properties": properties})
 }
 
@@ -72,7 +73,7 @@ fn integers<T: Default + Serialize>() -> Schema {
 fn limits() -> Schema {
     let schema = Limit::json_schema(&mut SchemaGenerator::default());
     let variants = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
-    let properties = Map::from_iter(variants.map(|variant| {
+    let properties = variants.map(|variant| {
         let name = variant.get("const").and_then(|name| Limit::deserialize(name).ok());
         let limit = name.expect("each variant is a constant");
         let property = json!({
@@ -82,6 +83,7 @@ fn limits() -> Schema {
             "maximum": limit.value_max(),
         });
         (limit.to_string(), property)
-    }));
+    });
+    let properties: Map<_, _> = properties.collect();
     json_schema!({"type": "object", "properties": properties, "additionalProperties": false})
 }
