@@ -119,9 +119,10 @@ fn status(state: &ServerState) -> Result<dkv::StatusReply, HttpError> {
     for node in overview.nodes {
         let addr = state.options.advertised.get(&node.name).cloned().unwrap_or(node.address);
         let node = dkv::Node { id: node.name, addr };
-        match leader.as_ref() == Some(&node.id) {
-            true => cluster.leader = Some(node),
-            false => drop(cluster.followers.insert(node.id.clone(), node)),
+        if leader.as_ref() == Some(&node.id) {
+            cluster.leader = Some(node);
+        } else {
+            cluster.followers.insert(node.id.clone(), node);
         }
     }
     Ok(dkv::StatusReply { node_id: status.node, cluster: Some(cluster) })
