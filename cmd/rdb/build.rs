@@ -36,7 +36,7 @@ fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
             found.extend(files(&path)?);
         } else if path
             .extension()
-            .is_some_and(|found| EXTENSIONS.iter().any(|known| found == *known))
+            .is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known))
         {
             found.push(path);
         }

@@ -136,14 +136,16 @@ pub fn agree(statuses: &[Status]) -> bool {
     let knows = |overview: &Overview, (name, other): (&String, &Overview)| {
         overview.version == other.version && overview.node(name).is_some_and(|node| node.reachable)
     };
-    members().all(|(_, overview)| {
+    let is_settled = members().all(|(_, overview)| {
         overview.steps.is_empty() && members().all(|other| knows(overview, other))
-    }) && warning(statuses, WarningCode::LoneSeeds).is_none()
+    });
+    is_settled && warning(statuses, WarningCode::LoneSeeds).is_none()
 }
 
 /// Returns the message of the first warning with this code.
 pub fn warning(statuses: &[Status], code: WarningCode) -> Option<&str> {
-    let mut all = statuses.iter().flat_map(|status| &status.cluster).flat_map(|it| &it.warnings);
+    let overviews = statuses.iter().flat_map(|status| &status.cluster);
+    let mut all = overviews.flat_map(|overview| &overview.warnings);
     all.find(|warning| warning.code == code).map(|warning| warning.message.as_str())
 }
 
