@@ -37,7 +37,7 @@ pub(crate) async fn serve(request: Request<'_>) -> Result<Reply, HttpError> {
     let mut reply = if is_cached(&head.headers, &tag) {
         Reply::bare(StatusCode::NOT_MODIFIED)
     } else {
-        Reply::of(media_type(path), *content)
+        Reply::new(media_type(path), *content)
     };
     reply.headers.insert(ETAG, HeaderValue::try_from(tag).expect("hex digits are ASCII"));
     Ok(reply

@@ -146,7 +146,7 @@ impl ServerState {
     /// The release of etcd that this node reports.
     pub(crate) fn etcd_version(&self) -> EtcdVersion {
         self.options.etcd_version.unwrap_or_else(|| {
-            EtcdVersion::of_cluster(
+            EtcdVersion::for_cluster(
                 self.service.status().cluster.map_or(0, |cluster| cluster.level),
             )
         })

@@ -62,7 +62,7 @@ pub(crate) async fn roles(mut request: Request<'_>) -> Result<Reply, HttpError> 
 pub(crate) async fn role(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let store = read_store(&mut request).await?;
     let name = decoded(request.segment(3))?;
-    let absent = || of_read(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
+    let absent = || read_error(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
     let role = store.roles.get(&name).ok_or_else(absent)?;
     finish(Reply::json(&NamedRole(named(&name, &**role))), &request)
 }
@@ -161,7 +161,7 @@ pub(crate) async fn audit(mut request: Request<'_>) -> Result<Reply, HttpError> 
     let call = as_administrator(&request.guard, request.call()?)?;
     let service = Arc::clone(&request.state().service);
     let timeout = call.timeout;
-    let read = async move { service.audit(call, start).await.map_err(of_read) };
+    let read = async move { service.audit(call, start).await.map_err(read_error) };
     let records = request.execute(timeout, false, read).await?;
     finish(Reply::lines(records), &request)
 }
@@ -171,11 +171,11 @@ async fn read_store(request: &mut Request<'_>) -> Result<Arc<AuthStore>, HttpErr
     let call = as_administrator(&request.guard, request.call()?)?;
     let service = Arc::clone(&request.state().service);
     let timeout = call.timeout;
-    let read = async move { service.auth_store(call).await.map_err(of_read) };
+    let read = async move { service.auth_store(call).await.map_err(read_error) };
     request.execute(timeout, false, read).await
 }
 
-fn of_read(failure: RequestError) -> HttpError {
+fn read_error(failure: RequestError) -> HttpError {
     HttpError::from_service(&failure, false)
 }
 

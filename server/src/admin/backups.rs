@@ -62,7 +62,7 @@ async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, Ht
             }
             BackupAction::Read(id, spool, offset) => {
                 let frames = service.read_backup(id, spool, offset).await;
-                frames.map(|frames| Reply::of("application/octet-stream", frames))
+                frames.map(|frames| Reply::new("application/octet-stream", frames))
             }
             BackupAction::Release(id) => {
                 service.release_backup(id).await;

@@ -63,12 +63,12 @@ pub(crate) async fn settings(request: Request<'_>) -> Result<Reply, HttpError> {
 
 /// Handles `GET /v1/nodes`.
 pub(crate) async fn nodes(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&bodies::NodeList::of(overview(&request)?)))
+    Ok(Reply::json(&bodies::NodeList::new(overview(&request)?)))
 }
 
 /// Handles `GET /v1/groups`.
 pub(crate) async fn groups(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&bodies::GroupList::of(overview(&request)?)))
+    Ok(Reply::json(&bodies::GroupList::new(overview(&request)?)))
 }
 
 /// Handles `GET /v1/map`.

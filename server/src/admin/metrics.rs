@@ -62,7 +62,7 @@ async fn respond(
         page
     });
     Ok(match written.await {
-        Ok(page) => Reply::of(format.content_type(), page),
+        Ok(page) => Reply::new(format.content_type(), page),
         Err(panic) => {
             error!(%panic, "failed to collect metrics");
             Reply::bare(StatusCode::INTERNAL_SERVER_ERROR)

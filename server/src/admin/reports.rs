@@ -55,8 +55,8 @@ pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
     Box::new(move |topic| {
         let state = state.upgrade()?;
         let reply = match topic {
-            Topic::Status => Reply::json(&FullStatus::of(&state)),
-            Topic::Stats => Reply::json(&stats::Stats::of(&state)),
+            Topic::Status => Reply::json(&FullStatus::from_state(&state)),
+            Topic::Stats => Reply::json(&stats::Stats::from_state(&state)),
             Topic::Top => Reply::json(&state.activity.top.report()),
             Topic::Slow => Reply::json(&state.activity.slow.report()),
             Topic::Log => Reply::json(&state.activity.settings.report()),
@@ -67,23 +67,23 @@ pub(crate) fn reporter(state: &Arc<ServerState>) -> Reporter {
 
 /// Handles `GET /v1/health`.
 pub(crate) async fn health(request: Request<'_>) -> Result<Reply, HttpError> {
-    combine(request, Topic::Status, Health::of).await
+    combine(request, Topic::Status, Health::new).await
 }
 
 /// Handles `GET /v1/statuses`.
 pub(crate) async fn statuses(request: Request<'_>) -> Result<Reply, HttpError> {
-    combine(request, Topic::Status, Statuses::of).await
+    combine(request, Topic::Status, Statuses::new).await
 }
 
 /// Handles `GET /v1/stats`.
 pub(crate) async fn stats(request: Request<'_>) -> Result<Reply, HttpError> {
-    combine(request, Topic::Stats, stats::ClusterStats::of).await
+    combine(request, Topic::Stats, stats::ClusterStats::new).await
 }
 
 /// Handles `GET /v1/backups`.
 pub(crate) async fn backups(request: Request<'_>) -> Result<Reply, HttpError> {
     combine(request, Topic::Status, |state, peers| {
-        let statuses = Statuses::of(state, peers).statuses;
+        let statuses = Statuses::new(state, peers).statuses;
         Backups::of(statuses.into_iter().filter_map(|status| status.diagnostics.backups))
     })
     .await
@@ -109,8 +109,8 @@ pub(super) async fn combine<T: Serialize + 'static>(
 }
 
 impl Health {
-    fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
-        let FullStatus { status, diagnostics } = FullStatus::of(state);
+    fn new(state: &ServerState, peers: Vec<PeerReport>) -> Self {
+        let FullStatus { status, diagnostics } = FullStatus::from_state(state);
         let node = status.node.clone();
         let auth_enabled = status.auth.is_some_and(|auth| auth.enabled);
         let own =
@@ -137,8 +137,8 @@ impl Health {
 }
 
 impl Statuses {
-    fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
-        let mut statuses = vec![FullStatus::of(state)];
+    fn new(state: &ServerState, peers: Vec<PeerReport>) -> Self {
+        let mut statuses = vec![FullStatus::from_state(state)];
         statuses.extend(peers.iter().filter_map(parse));
         statuses.sort_by(|a, b| a.status.node.cmp(&b.status.node));
         Self { statuses }

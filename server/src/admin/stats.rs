@@ -50,8 +50,9 @@ pub(crate) struct Stats {
 }
 
 impl ClusterStats {
-    pub(super) fn of(state: &ServerState, peers: Vec<PeerReport>) -> Self {
-        let own = NodeStats { name: state.options.node.clone(), stats: Some(Stats::of(state)) };
+    pub(super) fn new(state: &ServerState, peers: Vec<PeerReport>) -> Self {
+        let own =
+            NodeStats { name: state.options.node.clone(), stats: Some(Stats::from_state(state)) };
         let peers = peers.into_iter().map(|PeerReport { node, body }| NodeStats {
             name: node,
             stats: body.and_then(|json| serde_json::from_slice(&json).ok()),
@@ -64,7 +65,7 @@ impl ClusterStats {
 }
 
 impl Stats {
-    pub(super) fn of(state: &ServerState) -> Self {
+    pub(super) fn from_state(state: &ServerState) -> Self {
         // A request is counted before its error, so this order never gives more errors.
         let errors = state.failed_row_requests.get();
         let mut requests = 0;

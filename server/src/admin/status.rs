@@ -13,7 +13,7 @@ use crate::state::ServerState;
 
 /// `GET /v1/status`.
 pub(crate) async fn status(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&FullStatus::of(request.state())))
+    Ok(Reply::json(&FullStatus::from_state(request.state())))
 }
 
 /// One node's view of the cluster.
@@ -27,7 +27,7 @@ pub(crate) struct FullStatus {
 }
 
 impl FullStatus {
-    pub(super) fn of(state: &ServerState) -> Self {
+    pub(super) fn from_state(state: &ServerState) -> Self {
         let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
         let mut diagnostics = state.service.diagnostics();
         diagnostics.release = Some(env!("CARGO_PKG_VERSION").to_owned());
@@ -41,7 +41,7 @@ impl FullStatus {
 
 /// `GET /v1/limits`.
 pub(crate) async fn limits(request: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::json(&Limits::of(&request.state().options)))
+    Ok(Reply::json(&Limits::from_options(&request.state().options)))
 }
 
 /// The limits that this node enforces. Every field is an unsigned integer.
@@ -88,7 +88,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    fn of(options: &Options) -> Self {
+    fn from_options(options: &Options) -> Self {
         Self {
             key_bytes_max: limits::KEY_BYTES_MAX,
             value_bytes_max: options.value_bytes_max,

@@ -25,7 +25,7 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     /// Reads the credentials. `X-Forwarded-*` headers are trusted on the proxy's connection only.
-    pub(crate) fn of(caller: &Caller, headers: &HeaderMap) -> Self {
+    pub(crate) fn from_headers(caller: &Caller, headers: &HeaderMap) -> Self {
         let token = bearer(headers);
         if !caller.is_proxy {
             return Self {
@@ -46,9 +46,9 @@ impl Credentials {
         Self { token, certificate: subject().map(Arc::new).or_else(unverified), address }
     }
 
-    /// Like [`Self::of`], but the token may also be bare, as etcd's clients send it.
-    pub(crate) fn of_etcd(caller: &Caller, headers: &HeaderMap) -> Self {
-        let mut credentials = Self::of(caller, headers);
+    /// Like [`Self::from_headers`], but the token may also be bare, as etcd's clients send it.
+    pub(crate) fn from_etcd_headers(caller: &Caller, headers: &HeaderMap) -> Self {
+        let mut credentials = Self::from_headers(caller, headers);
         let bare = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
         // A space follows the name of a scheme.
         let bare = bare
@@ -81,7 +81,7 @@ mod tests {
     fn fuzz_credentials() {
         let seeds = ["Bearer secret\nweb%201\nclient\n10.0.0.1", "secret\nop\nadmin\n::1"];
         let words = ["bearer", " ", "%", "%FF"];
-        let client = Caller::of([127, 0, 0, 1].into(), None);
+        let client = Caller::new([127, 0, 0, 1].into(), None);
         let proxy = Caller { is_proxy: true, ..client.clone() };
         let target = Target::new("credentials", seeds).words(words);
         target.memory(|bytes| 4 * bytes + 4096).run(|input| {
@@ -89,10 +89,10 @@ mod tests {
             let lines = names.into_iter().zip(input.bytes.split(|byte| *byte == b'\n'));
             let headers =
                 lines.filter_map(|(name, line)| Some((name, line.try_into().ok()?))).collect();
-            let direct = input.decode(|_| Credentials::of_etcd(&client, &headers));
+            let direct = input.decode(|_| Credentials::from_etcd_headers(&client, &headers));
             assert!(direct.certificate.is_none() && direct.address == client.address);
             assert_eq!(
-                input.decode(|_| Credentials::of_etcd(&proxy, &headers)).token,
+                input.decode(|_| Credentials::from_etcd_headers(&proxy, &headers)).token,
                 direct.token
             );
             Taken::Read

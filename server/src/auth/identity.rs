@@ -40,7 +40,7 @@ impl Identity {
             enforcement => self.auth_store(service, enforcement, Consistency::Linearizable)?,
         };
         let Some(auth) = auth else { return Ok(None) };
-        let principal = Principal::of(&self.credentials, &auth, now_ms())?;
+        let principal = Principal::identify(&self.credentials, &auth, now_ms())?;
         Ok(Some(&self.admitted.insert((auth, principal)).1))
     }
 
@@ -85,7 +85,7 @@ impl Identity {
         {
             return Ok(Cow::Borrowed(principal));
         }
-        Principal::of(&self.credentials, auth, now_ms).map(Cow::Owned)
+        Principal::identify(&self.credentials, auth, now_ms).map(Cow::Owned)
     }
 
     /// Returns the store to authorize by, or `None` if auth is disabled.
@@ -142,7 +142,7 @@ mod tests {
     fn admitted(auth: &Arc<AuthStore>, token: Option<&str>, subject: Option<Subject>) -> Identity {
         let (token, certificate) = (token.map(TokenHash::of), subject.map(Arc::new));
         let credentials = Credentials { token, certificate, address: [127, 0, 0, 1].into() };
-        let principal = Principal::of(&credentials, auth, 0).unwrap();
+        let principal = Principal::identify(&credentials, auth, 0).unwrap();
         Identity { credentials, admitted: Some((Arc::clone(auth), principal)) }
     }
 

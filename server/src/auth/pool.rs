@@ -21,7 +21,7 @@ pub(crate) enum Pool {
 }
 
 impl Pool {
-    pub(crate) fn of(need: Need, credentials: &Credentials) -> Self {
+    pub(crate) fn for_request(need: Need, credentials: &Credentials) -> Self {
         match need {
             Need::Renewal => Self::Renewals,
             _ if credentials.operator().is_some() => Self::Operator,

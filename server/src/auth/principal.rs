@@ -75,7 +75,7 @@ impl Credentials {
 impl Principal {
     /// Identifies the principal. An operator's certificate takes precedence over a token, and a
     /// token over a client certificate.
-    pub(crate) fn of(
+    pub(crate) fn identify(
         credentials: &Credentials,
         auth: &AuthStore,
         now_ms: u64,

@@ -135,7 +135,7 @@ impl Quotas {
     }
 
     /// Returns the principal's quota, which is reset when the role's limits change.
-    pub(crate) fn of(&self, principal: &Principal, pool: Pool) -> Arc<Quota> {
+    pub(crate) fn for_principal(&self, principal: &Principal, pool: Pool) -> Arc<Quota> {
         let table = if pool == Pool::Renewals { &self.renewals } else { &self.requests };
         let QuotaTable { principals, roles } = &mut *table.lock();
         let limits = &principal.role.limits;

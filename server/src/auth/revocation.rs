@@ -49,7 +49,7 @@ impl Revocation {
 }
 
 impl Revocations {
-    pub(crate) fn of(&self, credentials: &Credentials) -> Revocation {
+    pub(crate) fn subscribe(&self, credentials: &Credentials) -> Revocation {
         let mut in_use = self.0.lock();
         let entry = in_use.entry(key(credentials));
         entry.or_insert_with(|| (credentials.clone(), Revocation::default())).1.clone()

@@ -18,7 +18,7 @@ const BODY_MEMORY: fn(usize) -> usize = |bytes| 4 * bytes + 8192;
 
 fn read(body: &Bytes) -> Result<CheckedCommand, HttpError> {
     let fields = parse(body)?;
-    let verb = Verb::of(fields.action.as_deref())?;
+    let verb = Verb::for_action(fields.action.as_deref())?;
     check(verb, fields, body, VALUE_BYTES_MAX, None)
 }
 

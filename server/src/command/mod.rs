@@ -40,7 +40,7 @@ pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError>
     let ambiguous = |error: HttpError| error.unknown_if(is_repeat);
     let bytes = request.body(body::Kind::Json).await.map_err(ambiguous)?;
     let fields = parse::parse(&bytes).map_err(ambiguous)?;
-    let verb = Verb::of(fields.action.as_deref()).map_err(ambiguous)?;
+    let verb = Verb::for_action(fields.action.as_deref()).map_err(ambiguous)?;
     request.set_op(verb.op);
     let result = async {
         let mut call = request.call()?;

@@ -53,7 +53,7 @@ pub(crate) struct CommandResponse<'a> {
 }
 
 impl<'a> CommandResponse<'a> {
-    fn of(row: Triple<'a>) -> Self {
+    fn new(row: Triple<'a>) -> Self {
         Self { row, ..Self::default() }
     }
 }
@@ -78,7 +78,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
         None => absent(collection),
         Some(value) => triple(collection, operation.key(), value.unwrap_or_default().as_bytes())?,
     };
-    let mut reply = Reply::json(&CommandResponse::of(row)).of_write(written, shown);
+    let mut reply = Reply::json(&CommandResponse::new(row)).with_written(written, shown);
     reply = reply.echo(write.lifetime(), result);
     if let Some(Err(_)) = text {
         reply = reply.with(header::VALUE, "not-text");
@@ -97,7 +97,7 @@ pub(crate) fn found(collection: &str, found: &Found) -> Result<Reply, HttpError>
         None => absent(collection),
         Some(Row { key, value, .. }) => triple(collection, key, value)?,
     };
-    Ok(Reply::json(&CommandResponse::of(row)).of_found(found))
+    Ok(Reply::json(&CommandResponse::new(row)).with_found(found))
 }
 
 /// Renders a page of rows.
@@ -112,13 +112,13 @@ pub(crate) fn page(collection: &str, page: &Page) -> Result<Reply, HttpError> {
     Ok(Reply::json(&CommandResponse {
         entries: Some(entries),
         cursor,
-        ..CommandResponse::of(absent(collection))
+        ..CommandResponse::new(absent(collection))
     }))
 }
 
 /// Renders the result of creating or dropping a collection.
 pub(crate) fn catalogue(collection: &str, done: &str, ack: Ack) -> Reply {
-    Reply::json(&CommandResponse::of(Triple { value: done, ..absent(collection) }))
+    Reply::json(&CommandResponse::new(Triple { value: done, ..absent(collection) }))
         .replay(ack.replay)
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn catalogue(collection: &str, done: &str, ack: Ack) -> Reply {
 pub(crate) fn collections(names: &[String]) -> Reply {
     let joined = names.join(", ");
     let row = Triple { value: &joined, ..Triple::default() };
-    Reply::json(&CommandResponse { collections: Some(names), ..CommandResponse::of(row) })
+    Reply::json(&CommandResponse { collections: Some(names), ..CommandResponse::new(row) })
 }
 
 fn absent(collection: &str) -> Triple<'_> {

@@ -103,7 +103,7 @@ impl Verb {
     }
 
     /// Looks up the field `action`.
-    pub(crate) fn of(action: Option<&str>) -> Result<&'static Self, HttpError> {
+    pub(crate) fn for_action(action: Option<&str>) -> Result<&'static Self, HttpError> {
         VERBS.iter().find(|verb| Some(verb.name) == action).ok_or_else(|| {
             let (code, problem) = match action {
                 None | Some("") => ("bad_request", "missing"),

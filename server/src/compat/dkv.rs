@@ -53,7 +53,7 @@ pub(crate) async fn read(mut request: Request<'_>) -> Result<Reply, HttpError> {
         return Ok(Reply::missing_row(NO_ROW, Format::Dkv).private());
     };
     let [key, value] = [row.key, row.value].map(|bytes| Some(Base64(STANDARD.encode(bytes))));
-    let reply = Reply::json(&DkvRow { key, value }).of_row(found.route.as_ref(), row.version);
+    let reply = Reply::json(&DkvRow { key, value }).with_row(found.route.as_ref(), row.version);
     reply.private().reserve(request.guard.account(), false)
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn write(mut request: Request<'_>) -> Result<Reply, HttpError> 
     let written = async move { guard.write(call, write).await };
     let (written, _) = request.execute(timeout, true, written).await?;
     let reply = Reply::json(&DkvDone { message: SUCCESS }).replay(written.replay);
-    Ok(reply.of_row(written.route.as_ref(), written.result.version()))
+    Ok(reply.with_row(written.route.as_ref(), written.result.version()))
 }
 
 /// Reads the key from the rest of the path, including slashes, or from the query.

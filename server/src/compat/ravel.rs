@@ -119,7 +119,7 @@ async fn write(request: Request<'_>, operation: Operation) -> Result<Reply, Http
     let written = request.run(|guard, call| async move {
         let (written, _) = guard.write(call, write).await?;
         let reply = Reply::json(&RavelDone { msg: "ok" }).replay(written.replay);
-        Ok(reply.of_row(written.route.as_ref(), written.result.version()))
+        Ok(reply.with_row(written.route.as_ref(), written.result.version()))
     });
     written.await
 }
@@ -142,7 +142,7 @@ async fn read(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> 
         HttpError::new(StatusCode::CONFLICT, "not_json", text)
     })?;
     let body = RavelRow { key: key.to_owned(), val: Some(val), value: None };
-    Ok(Reply::json(&body).of_row(found.route.as_ref(), row.version))
+    Ok(Reply::json(&body).with_row(found.route.as_ref(), row.version))
 }
 
 #[cfg(test)]

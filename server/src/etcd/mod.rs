@@ -195,7 +195,7 @@ impl Exchange {
             return Err(relayed::no_streams().into());
         }
         let state = &self.state;
-        let store = Store::of(&self)?;
+        let store = Store::for_exchange(&self)?;
         trace.describe(NO_OP, &store.name, Keys::Unknown);
         leader::check(&store)?;
         let need = method.need();

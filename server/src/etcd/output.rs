@@ -90,7 +90,7 @@ impl Output {
             (Self::Message(framed), Protocol::Grpc) => response::whole(reserve(framed)?),
             (Self::Message(framed), Protocol::Json) => {
                 let message = Bytes::from(framed).slice(PREFIX_BYTES..);
-                Reply::of(JSON, reserve(json::from_protobuf(method, message))?).into_response()
+                Reply::new(JSON, reserve(json::from_protobuf(method, message))?).into_response()
             }
             (Self::Range { head, body }, Protocol::Grpc) => grpc_range(&head, body, outlet)?,
             (Self::Range { head, body }, Protocol::Json) => {
@@ -120,7 +120,7 @@ impl Output {
 pub(super) fn error(protocol: Protocol, error: &Error) -> Response {
     let (code, text) = error.status();
     if protocol == Protocol::Grpc {
-        let metadata = grpc::status::of(error.cause()).metadata().clone();
+        let metadata = grpc::status::from_error(error.cause()).metadata().clone();
         let mut response = Status::with_metadata(code, text, metadata).into_http();
         // A client that does not speak gRPC would take 200 for a success.
         if error.cause().status == StatusCode::UNSUPPORTED_MEDIA_TYPE {

@@ -69,7 +69,7 @@ async fn one(exchange: &Exchange, check: EtcdCheck) -> Result<Reply, HttpError> 
     };
     let failure = match check {
         EtcdCheck::LinearizableRead => {
-            let store = Store::of(exchange)?;
+            let store = Store::for_exchange(exchange)?;
             check_store(&store).await.err()
         }
         EtcdCheck::LocalRead => {
@@ -104,7 +104,7 @@ async fn health(exchange: &Exchange) -> Result<Reply, HttpError> {
     let mut failure =
         health::checks(state).into_iter().filter(applies).find_map(|check| check.failure);
     if failure.is_none() && !is_local {
-        let store = Store::of(exchange)?;
+        let store = Store::for_exchange(exchange)?;
         failure = check_store(&store).await.err();
     }
     Ok(match failure {

@@ -47,7 +47,7 @@ pub(super) struct Session {
 
 impl Store {
     /// Reads a request's headers.
-    pub(super) fn of(exchange: &Exchange) -> Result<Arc<Self>, HttpError> {
+    pub(super) fn for_exchange(exchange: &Exchange) -> Result<Arc<Self>, HttpError> {
         let Exchange { state, context, head, protocol, .. } = exchange;
         let caller = &context.caller;
         let headers = &head.headers;
@@ -58,7 +58,7 @@ impl Store {
             call.timeout = header::grpc_timeout(headers, call.timeout)?;
         }
         let state = Arc::clone(state);
-        let credentials = Credentials::of_etcd(caller, headers);
+        let credentials = Credentials::from_etcd_headers(caller, headers);
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
         let requires_leader = leader::is_required(headers);
         let meters = state.etcd_meters.lock().get(&name).cloned();

@@ -86,14 +86,14 @@ impl GrpcEndpoint {
             Ok(guard) => guard,
             Err(error) => {
                 state.record(state.grpc_requests.begin(), &trace, Err(&error));
-                return status::of(&error.unknown_if(is_repeat)).into_http();
+                return status::from_error(&error.unknown_if(is_repeat)).into_http();
             }
         };
         let account = guard.account().clone();
         let supervision = guard.supervision(self.need);
         let mut responding = self.start(guard, &context, request);
         let result = supervision.run(true, responding.as_mut()).await;
-        let result = result.unwrap_or_else(|error| Err(status::of(&error)));
+        let result = result.unwrap_or_else(|error| Err(status::from_error(&error)));
         let mut response = result.unwrap_or_else(Status::into_http);
         status::complete(response.headers_mut(), is_repeat);
         supervision.attach(hold(response, account.take()))
@@ -111,7 +111,7 @@ impl GrpcEndpoint {
             return Err(relayed::no_streams());
         }
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
-        let credentials = Credentials::of(&context.caller, headers);
+        let credentials = Credentials::from_headers(&context.caller, headers);
         Guard::admit(state, context, credentials, has_own_id, self.need, trace).await
     }
 

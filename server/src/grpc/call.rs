@@ -104,7 +104,7 @@ impl GrpcCall {
                 &self.guard.trace,
                 result.as_ref().map(|(message, _)| code(message)),
             );
-            let (message, route) = result.map_err(|error| status::of(&error))?;
+            let (message, route) = result.map_err(|error| status::from_error(&error))?;
             let mut response = Response::new(message);
             if let Some(route) = route {
                 let headers = response.metadata_mut().as_mut();

@@ -19,7 +19,7 @@ const PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 const OLDEST_REVISION: HeaderName = HeaderName::from_static("rdb-oldest-revision");
 
 /// Returns the status of a failed call.
-pub(crate) fn of(error: &HttpError) -> Status {
+pub(crate) fn from_error(error: &HttpError) -> Status {
     let mut trailers = HeaderMap::new();
     trailers.insert(CODE, HeaderValue::from_static(error.code));
     trailers.insert(header::APPLIED, HeaderValue::from_static(error.applied_text()));
@@ -34,7 +34,7 @@ pub(crate) fn of(error: &HttpError) -> Status {
 }
 
 /// Adds rdb's headers to the response of a call that failed before its first message. A status that
-/// is not [`of`] an error means that the request was unreadable, and never reached the service
+/// [`from_error`] did not make means that the request was unreadable, and never reached the service
 /// here. But if the proxy repeats it, another node may have applied it.
 pub(super) fn complete(response: &mut HeaderMap, is_repeat: bool) {
     let Some(status) = response.get(Status::GRPC_STATUS) else { return };
@@ -60,7 +60,7 @@ pub(super) fn message(error: HttpError) -> kv::Refused {
 
 impl From<HttpError> for Status {
     fn from(error: HttpError) -> Self {
-        of(&error)
+        from_error(&error)
     }
 }
 
@@ -83,9 +83,9 @@ mod tests {
         let unavailable = Unavailable::NoLeader { group: GroupId(1) };
         let error = HttpError::from_service(&unavailable.into(), true);
         let applied = |status: &Status| status.metadata().get("rdb-applied").cloned().unwrap();
-        let status = of(&error);
+        let status = from_error(&error);
         assert_eq!((status.code(), applied(&status).as_bytes()), (Code::Unavailable, &b"no"[..]));
-        let status = of(&error.unknown());
+        let status = from_error(&error.unknown());
         assert_eq!(status.code(), Code::DeadlineExceeded);
         assert_eq!(applied(&status).as_bytes(), b"unknown");
     }

@@ -138,7 +138,7 @@ impl RequestStream {
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
         let mut reads = self.outbox.send(Ok(whole(framed(&greeting)))).await.is_ok();
-        let revocation = self.state.revocations.of(&self.credentials);
+        let revocation = self.state.revocations.subscribe(&self.credentials);
         let mut revoked = Box::pin(revocation.after(REVOKED_GRACE));
         let mut open = FuturesUnordered::new();
         loop {
@@ -150,7 +150,7 @@ impl RequestStream {
                 }
                 error = &mut revoked, if reads => {
                     reads = false;
-                    end = Some(status::of(&error));
+                    end = Some(status::from_error(&error));
                 }
                 Some(first) = open.next(), if !open.is_empty() => {
                     // Only a new stream can get to another node.
@@ -275,7 +275,7 @@ fn decode(mut framed: Bytes) -> Result<Vec<kv::StreamRequest>, Status> {
     let message = framed.split_off(PREFIX_BYTES);
     if fields(&message, REQUESTS).count() > REQUESTS_PER_MESSAGE_MAX {
         let text = format!("a message may hold at most {REQUESTS_PER_MESSAGE_MAX} requests");
-        return Err(status::of(&HttpError::bad_request(text)));
+        return Err(status::from_error(&HttpError::bad_request(text)));
     }
     inbox::decode(message).map(|message: kv::StreamRequests| message.requests)
 }

@@ -23,7 +23,7 @@ use crate::options::Options;
 
 /// Decodes the request, if its parts are not too many.
 pub(super) fn decode(message: Bytes) -> Result<kv::TxnRequest, Status> {
-    let reject = |text: String| status::of(&HttpError::bad_request(text));
+    let reject = |text: String| status::from_error(&HttpError::bad_request(text));
     check_counts(&message).map_err(|invalid| reject(invalid.to_string()))?;
     kv::TxnRequest::decode(message).map_err(|error| reject(error.to_string()))
 }
@@ -199,7 +199,7 @@ mod tests {
         target.memory(|bytes| 2 * bytes + 1024 * TXN_OPS_MAX).run(|input| {
             let parsed = input.decode(|bytes| {
                 request(decode(Bytes::copy_from_slice(bytes))?, &options)
-                    .map_err(|error| status::of(&error))
+                    .map_err(|error| status::from_error(&error))
             });
             parsed.map_or_else(|status| Taken::refused(status.message()), |_| Taken::Read)
         });

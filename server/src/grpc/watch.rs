@@ -61,7 +61,7 @@ impl GrpcCall {
                 let permit = permit?;
                 let messages = opening.await?.map_err(move |error| {
                     let _held = &permit;
-                    status::of(&error)
+                    status::from_error(&error)
                 });
                 Ok(messages.boxed())
             }

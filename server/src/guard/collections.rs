@@ -8,7 +8,7 @@ use api::service::{
 };
 
 use super::Guard;
-use super::kv::{of_read, of_write};
+use super::kv::{read_error, write_error};
 use crate::activity::Keys;
 use crate::auth::principal::{Need, Principal};
 use crate::clock::now_ms;
@@ -24,18 +24,18 @@ impl Guard {
     ) -> Result<Created, HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
-        self.state.service.create_collection(call, name, settings).await.map_err(of_write)
+        self.state.service.create_collection(call, name, settings).await.map_err(write_error)
     }
 
     /// Creates a missing store of etcd's API. The principal must be able to write some row of it,
     /// so it could create the collection with a write as well.
     pub(crate) async fn create_store(&self, call: Call, name: String) -> Result<(), HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
-        let missing = |_| of_read(RequestError::NoSuchCollection { name: name.clone() });
+        let missing = |_| read_error(RequestError::NoSuchCollection { name: name.clone() });
         let call =
             self.checked(call, |principal| principal.may_write_some(&name).map_err(missing))?;
         let created = self.state.service.create_collection(call, name, Some(Settings::ORDERED));
-        created.await.map(drop).map_err(of_read)
+        created.await.map(drop).map_err(read_error)
     }
 
     /// Drops a collection, which requires `admin` on it. Its quota goes with it, so one that has a
@@ -45,14 +45,14 @@ impl Guard {
         let call = self.administer(call, &name)?;
         if let Err(mut denied) = self.authorize(call.clone(), Need::Admin) {
             let quota = self.state.service.quota(call.clone(), name.clone());
-            if quota.await.map_err(of_read)?.is_some() {
+            if quota.await.map_err(read_error)?.is_some() {
                 let advice = "delete its rows with `rdbctl del --prefix` instead";
                 let reason = "dropping this collection would remove its quota";
                 denied.text = format!("{}: {reason}; {advice}", denied.text).into();
                 return Err(denied);
             }
         }
-        self.state.service.drop_collection(call, name).await.map_err(of_write)
+        self.state.service.drop_collection(call, name).await.map_err(write_error)
     }
 
     /// Lists the collections in which the principal may read or write some row.
@@ -82,7 +82,7 @@ impl Guard {
     ) -> Result<Settings, HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.checked(call, |principal| principal.may_see(&name))?;
-        self.state.service.collection_settings(call, name).await.map_err(of_read)
+        self.state.service.collection_settings(call, name).await.map_err(read_error)
     }
 
     /// Reads the layout of a collection whose settings are to be changed, which requires `admin`.
@@ -114,7 +114,7 @@ impl Guard {
         let described = self.describe(call, name.clone(), Principal::may_see).await?;
         match described.settings.layout {
             Layout::Ordered => Ok(described),
-            Layout::Hashed => Err(of_read(RequestError::NeedsOrdered { collection: name })),
+            Layout::Hashed => Err(read_error(RequestError::NeedsOrdered { collection: name })),
         }
     }
 
@@ -137,7 +137,7 @@ impl Guard {
     ) -> Result<Description, HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.checked(call, |principal| check(principal, &name))?;
-        self.state.service.describe_collection(call, name).await.map_err(of_read)
+        self.state.service.describe_collection(call, name).await.map_err(read_error)
     }
 
     /// Changes how much history a collection keeps, which requires `admin` on it.
@@ -149,7 +149,7 @@ impl Guard {
     ) -> Result<Ack, HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
-        self.state.service.set_history(call, name, history).await.map_err(of_write)
+        self.state.service.set_history(call, name, history).await.map_err(write_error)
     }
 
     /// Sets or removes a collection's quota. That requires `admin` on everything, so that a tenant
@@ -165,7 +165,7 @@ impl Guard {
         if bytes == Some(0) {
             return Err(HttpError::bad_request("quota_bytes must be positive"));
         }
-        self.state.service.set_quota(call, name, bytes).await.map_err(of_write)
+        self.state.service.set_quota(call, name, bytes).await.map_err(write_error)
     }
 
     /// Compacts a collection's history, which requires `admin` on it.
@@ -177,7 +177,7 @@ impl Guard {
     ) -> Result<Revised, HttpError> {
         let _timer = self.trace.call("compact", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
-        self.state.service.compact(call, name, revision).await.map_err(of_write)
+        self.state.service.compact(call, name, revision).await.map_err(write_error)
     }
 
     /// Does a step of a bulk load, which requires `admin` on the collection.
@@ -198,7 +198,7 @@ impl Guard {
         let _permit = self.allowance.take(|quota| &quota.writes, step.bytes())?;
         self.spend_on_request(step.bytes());
         let rows = if let Load::Rows(rows) = &step { rows.len() as u64 } else { 0 };
-        let loaded = self.state.service.load(call, name, step).await.map_err(of_write)?;
+        let loaded = self.state.service.load(call, name, step).await.map_err(write_error)?;
         self.trace.add_rows(rows);
         Ok(loaded)
     }

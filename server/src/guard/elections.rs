@@ -12,7 +12,7 @@ use futures::{StreamExt, stream};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use super::kv::of_write;
+use super::kv::write_error;
 use super::watch::{Cost, Subscription};
 use super::{Guard, Guarded};
 use crate::activity::Keys;
@@ -55,7 +55,7 @@ impl Guard {
         let bytes = key.len() + value.as_deref().map_or(0, <[u8]>::len);
         let _queued = self.allowance.take(|quota| &quota.writes, bytes)?;
         self.spend_on_request(bytes);
-        let ticket = self.state.service.enqueue(call, candidate).await.map_err(of_write)?;
+        let ticket = self.state.service.enqueue(call, candidate).await.map_err(write_error)?;
         let permit = (!ticket.is_first).then_some(permit);
         let withdrawal = Withdrawal { state: Arc::clone(&self.state), ticket, permit };
         let read = self.charged(Call::within(self.state.options.request_timeout));

@@ -44,7 +44,7 @@ impl Guard {
         let bytes = write.operation().size();
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
         self.spend_on_request(bytes);
-        let mut written = self.state.service.write(call, write).await.map_err(of_write)?;
+        let mut written = self.state.service.write(call, write).await.map_err(write_error)?;
         if matches!(written.result, WriteResult::Stored { .. } | WriteResult::Deleted { .. }) {
             self.trace.add_rows(1);
         }
@@ -155,7 +155,7 @@ impl Guard {
         // A count at a revision reads one shard, and waits in its node's queue as transactions do.
         let scans = usize::from(count.revision.is_none());
         let _permit = self.allowance.take(|quota| &quota.scans, scans)?;
-        let counted = self.state.service.count(call, count).await.map_err(of_read)?;
+        let counted = self.state.service.count(call, count).await.map_err(read_error)?;
         self.trace.add_rows(counted.rows);
         Ok(counted)
     }
@@ -173,10 +173,10 @@ impl Guard {
     }
 }
 
-pub(super) fn of_read(failure: RequestError) -> HttpError {
+pub(super) fn read_error(failure: RequestError) -> HttpError {
     HttpError::from_service(&failure, false)
 }
 
-pub(super) fn of_write(failure: RequestError) -> HttpError {
+pub(super) fn write_error(failure: RequestError) -> HttpError {
     HttpError::from_service(&failure, true)
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::Guard;
-use super::kv::{of_read, of_write};
+use super::kv::{read_error, write_error};
 use crate::activity::Keys;
 use crate::auth::principal::Principal;
 use crate::auth::range;
@@ -39,7 +39,7 @@ impl Guard {
         let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let grant = self.owned(grant)?;
         let call = self.checked(call, |principal| principal.may_write_some(&collection))?;
-        self.state.service.grant_lease(call, collection, grant).await.map_err(of_write)
+        self.state.service.grant_lease(call, collection, grant).await.map_err(write_error)
     }
 
     /// Renews a lease that the principal may use.
@@ -52,7 +52,7 @@ impl Guard {
         let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let check = |principal: &Principal| principal.may_write_some(&collection);
         let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
-        self.state.service.renew_lease(call, collection, id).await.map_err(of_write)
+        self.state.service.renew_lease(call, collection, id).await.map_err(write_error)
     }
 
     /// Revokes a lease that the principal may use, unless it may not write one of the lease's rows.
@@ -68,7 +68,7 @@ impl Guard {
         let service = &self.state.service;
         let principal = match self.principal(Consistency::Linearizable)? {
             Some(principal) if !principal.role.allows(Write, &collection, b"") => principal,
-            _ => return service.revoke_lease(call, collection, id).await.map_err(of_write),
+            _ => return service.revoke_lease(call, collection, id).await.map_err(write_error),
         };
         let scope =
             Scope { prefixes: range::cut(principal.role.prefixes(Write, &collection), b"") };
@@ -76,7 +76,7 @@ impl Guard {
             Err(RequestError::LeaseOutOfScope) => {
                 Err(principal.lacks(Write, "a row that revoking this lease would delete"))
             }
-            revoked => revoked.map_err(of_write),
+            revoked => revoked.map_err(write_error),
         }
     }
 
@@ -168,7 +168,7 @@ impl Guard {
         let call = self.contend(call, &request.lock, existing).await?;
         // It takes no share of the queued writes, because it may wait in the lock's queue for long.
         self.spend_on_request(request.lock.name.len() + request.value.len());
-        self.state.service.lock(call, request).await.map_err(of_write)
+        self.state.service.lock(call, request).await.map_err(write_error)
     }
 
     /// Releases a lock, which requires the same permissions as taking it.
@@ -181,7 +181,7 @@ impl Guard {
         let _timer = self.trace.call("lock", &lock.collection, Keys::one(&lock.name));
         bounds::lock_name(&lock.name)?;
         let call = self.contend(call, &lock, [lease].into()).await?;
-        self.state.service.unlock(call, lock, lease).await.map_err(of_write)
+        self.state.service.unlock(call, lock, lease).await.map_err(write_error)
     }
 
     /// Reads a lock's holder, which requires `read` on the lock's prefix.
@@ -270,7 +270,7 @@ impl Guard {
             match lease {
                 Ok(lease) => found.push(lease),
                 Err(RequestError::NoSuchLease { .. } | RequestError::NoSuchCollection { .. }) => {}
-                Err(failure) => return Err(of_read(failure)),
+                Err(failure) => return Err(read_error(failure)),
             }
         }
         // The auth store may have changed during the reads (Z2).

@@ -6,7 +6,7 @@ use runtime::account::Account;
 use runtime::budget::{Priority, Reservation};
 
 use super::Guard;
-use super::kv::of_read;
+use super::kv::read_error;
 use crate::http::error::HttpError;
 use crate::http::outlet::Outlet;
 
@@ -48,7 +48,7 @@ impl Guard {
     ) -> Result<T, HttpError> {
         let attempt = |timeout| read(Call { timeout, ..call.clone() });
         let size = |result: &Result<T, _>| result.as_ref().map_or(0, &size);
-        self.account().read(call.timeout, attempt, size).await?.map_err(of_read)
+        self.account().read(call.timeout, attempt, size).await?.map_err(read_error)
     }
 
     /// Reserves what a decoded transaction takes beyond its body.

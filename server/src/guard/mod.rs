@@ -99,7 +99,7 @@ impl Guard {
         need: Need,
         trace: &Arc<Trace>,
     ) -> Result<Self, HttpError> {
-        let pool = Pool::of(need, &credentials);
+        let pool = Pool::for_request(need, &credentials);
         let address = credentials.address;
         let mut identity = Identity::new(credentials);
         let admitted =
@@ -113,7 +113,7 @@ impl Guard {
         if let Some(principal) = admitted? {
             principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
             principal.meets(need)?;
-            allowance = Allowance::begin(state.quotas.of(principal, pool))?;
+            allowance = Allowance::begin(state.quotas.for_principal(principal, pool))?;
         } else if state.options.require_auth {
             // Auth cannot be disabled again, so later calls of the request need no such check.
             identity.admit_before_auth(need)?;
@@ -163,7 +163,7 @@ impl Guard {
 
     /// Returns the end of the request's credentials, for a stream that outlives this guard.
     pub(crate) fn revocation(&self) -> Revocation {
-        self.state.revocations.of(&self.identity.credentials)
+        self.state.revocations.subscribe(&self.identity.credentials)
     }
 
     pub(crate) fn actor(&self, principal: &str) -> Arc<Actor> {

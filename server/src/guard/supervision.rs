@@ -78,7 +78,9 @@ impl Supervision {
     pub(crate) async fn violation(&self) -> HttpError {
         match self {
             Self::None => std::future::pending().await,
-            Self::Credentials(state, credentials) => state.revocations.of(credentials).wait().await,
+            Self::Credentials(state, credentials) => {
+                state.revocations.subscribe(credentials).wait().await
+            }
             Self::Public(state) => match state.slow_public_requests.try_acquire() {
                 Ok(_permit) => std::future::pending().await,
                 Err(_) => HttpError::busy("busy: too many slow requests without credentials"),

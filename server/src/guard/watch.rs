@@ -18,7 +18,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 
 use super::Guard;
-use super::kv::of_read;
+use super::kv::read_error;
 use crate::activity::{Keys, StreamTrace};
 use crate::auth::identity::Identity;
 use crate::auth::quota::{Quota, SharePermit};
@@ -86,7 +86,7 @@ impl Guard {
         let call = self.checked(call, |_| Ok(()))?;
         let previous = request.previous;
         let opening = self.account().scope(self.state.service.watch(call, request));
-        let messages = opening.await.map_err(of_read)?;
+        let messages = opening.await.map_err(read_error)?;
         Ok(subscription.guard(messages, move |message: &WatchMessage| {
             let rows = message.events.iter().map(|event| {
                 let before = event.previous.as_ref().filter(|_| previous);
@@ -123,7 +123,7 @@ impl Guard {
         let subscription = self.subscribe(&name, KeyRange::default())?;
         let permit = self.allowance.take(|quota| &quota.snapshots, 1)?;
         let EtcdSnapshot { revision, file_bytes, blobs } =
-            self.state.service.etcd_snapshot(self.charged(call), name).await.map_err(of_read)?;
+            self.state.service.etcd_snapshot(self.charged(call), name).await.map_err(read_error)?;
         let blobs = subscription.guard(blobs, move |blob| {
             let _held = &permit;
             Cost { bytes: blob.len(), events: 0 }
@@ -165,18 +165,19 @@ impl Subscription {
     ) -> Guarded<T> {
         // All streams share the token's list of waiters, so each joins it once and not per message.
         let mut draining = Box::pin(self.state.draining.clone().cancelled_owned());
-        let mut revoked = Box::pin(self.state.revocations.of(&self.identity.credentials).wait());
+        let mut revoked =
+            Box::pin(self.state.revocations.subscribe(&self.identity.credentials).wait());
         let mut open = Some((self, messages));
         let guarded = stream::poll_fn(move |cx| {
             let Some((this, messages)) = &mut open else { return Poll::Ready(None) };
             let next = match draining.poll_unpin(cx) {
                 Poll::Ready(()) => None,
                 Poll::Pending => match messages.poll_next_unpin(cx) {
-                    Poll::Ready(next) => next.map(|next| next.map_err(of_read)),
+                    Poll::Ready(next) => next.map(|next| next.map_err(read_error)),
                     Poll::Pending => Some(Err(ready!(revoked.poll_unpin(cx)))),
                 },
             };
-            let next = next.unwrap_or_else(|| Err(of_read(Unavailable::Stopping.into())));
+            let next = next.unwrap_or_else(|| Err(read_error(Unavailable::Stopping.into())));
             let next = this.authorize().and(next);
             match &next {
                 Ok(message) => this.charge(&cost(message)),

@@ -150,7 +150,7 @@ impl HttpError {
     /// The error response, with its body in this format.
     pub(crate) fn reply(&self, format: Format) -> Reply {
         let (media_type, body) = format.render(&self.problem(), grpc_code(self));
-        let mut reply = Reply::of(media_type, body).status(self.status);
+        let mut reply = Reply::new(media_type, body).status(self.status);
         reply.code = self.code;
         let mut reply =
             reply.with(header::APPLIED, self.applied_text()).with(header::ERROR, self.code);

@@ -41,7 +41,11 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    pub(crate) fn of<B>(caller: &Caller, request: &Request<B>, allowed: &[String]) -> Self {
+    pub(crate) fn from_request<B>(
+        caller: &Caller,
+        request: &Request<B>,
+        allowed: &[String],
+    ) -> Self {
         let Some(value) = request.headers().get(ORIGIN) else {
             // A GET for an image, a frame or a link has no `Origin`.
             let site = request.headers().get("sec-fetch-site");
@@ -147,8 +151,10 @@ mod tests {
             request = request.header(*name, *value);
         }
         let allowed: Vec<_> = allowed.iter().map(|origin| (*origin).to_owned()).collect();
-        let caller = Caller { is_proxy, ..Caller::of([127, 0, 0, 1].into(), None) };
-        Origin::of(&caller, &request.body(()).unwrap(), &allowed).check(&Method::POST).is_ok()
+        let caller = Caller { is_proxy, ..Caller::new([127, 0, 0, 1].into(), None) };
+        Origin::from_request(&caller, &request.body(()).unwrap(), &allowed)
+            .check(&Method::POST)
+            .is_ok()
     }
 
     #[test]
@@ -193,7 +199,7 @@ mod tests {
     fn fuzz_origins() {
         let seeds = ["https://db.example", "http://DB.example:80"];
         let words = ["://", ":443", ":80", "@", ".", "db.example"];
-        let caller = Caller::of([127, 0, 0, 1].into(), None);
+        let caller = Caller::new([127, 0, 0, 1].into(), None);
         let target = Target::new("origins", seeds).words(words);
         target.memory(|bytes| 8 * bytes + 4096).run(|input| {
             let Ok(value) = HeaderValue::from_bytes(input.bytes) else {
@@ -202,7 +208,7 @@ mod tests {
             let request = Request::post("/").header(HOST, "db.example").header(ORIGIN, &value);
             let request = request.body(()).unwrap();
             if let Err(error) =
-                input.decode(|_| Origin::of(&caller, &request, &[]).check(&Method::POST))
+                input.decode(|_| Origin::from_request(&caller, &request, &[]).check(&Method::POST))
             {
                 return Taken::refused(error.text);
             }

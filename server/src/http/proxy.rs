@@ -38,7 +38,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Describes a peer, with the subject of its verified certificate.
-    pub(crate) fn of(address: IpAddr, subject: Option<Subject>) -> Self {
+    pub(crate) fn new(address: IpAddr, subject: Option<Subject>) -> Self {
         let certificate = subject.map(Arc::new);
         let is_proxy = certificate.as_ref().is_some_and(|subject| subject.role == ROLE_PROXY);
         Self { is_proxy, certificate, address: address.to_canonical(), tls: None }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     fn caller(is_proxy: bool) -> Caller {
-        Caller { is_proxy, ..Caller::of([127, 0, 0, 1].into(), None) }
+        Caller { is_proxy, ..Caller::new([127, 0, 0, 1].into(), None) }
     }
 
     fn read(is_proxy: bool, name: &'static str) -> Result<Option<OutsideId>, HttpError> {

@@ -59,7 +59,7 @@ impl Reply {
     }
 
     /// A 200 response with a body of this media type.
-    pub(crate) fn of(media_type: &'static str, body: impl Into<Bytes>) -> Self {
+    pub(crate) fn new(media_type: &'static str, body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..Self::bare(StatusCode::OK) }.with(CONTENT_TYPE, media_type)
     }
 
@@ -69,7 +69,7 @@ impl Reply {
     }
 
     pub(crate) fn text(status: StatusCode, text: impl Into<Bytes>) -> Self {
-        Self::of("text/plain; charset=utf-8", text).status(status)
+        Self::new("text/plain; charset=utf-8", text).status(status)
     }
 
     pub(crate) fn status(self, status: StatusCode) -> Self {
@@ -77,7 +77,7 @@ impl Reply {
     }
 
     pub(crate) fn json(body: &impl Serialize) -> Self {
-        Self::of("application/json", serde_json::to_vec(body).expect("a reply is plain data"))
+        Self::new("application/json", serde_json::to_vec(body).expect("a reply is plain data"))
     }
 
     /// Like [`Self::json`], for results that may be far larger than a page. Escapes can make them
@@ -93,7 +93,7 @@ impl Reply {
         }
         let mut json = Vec::with_capacity(length.0);
         serde_json::to_writer(&mut json, body).expect("a reply is plain data");
-        Ok(Self::of("application/json", json))
+        Ok(Self::new("application/json", json))
     }
 
     pub(crate) fn lines(lines: impl IntoIterator<Item: Serialize>) -> Self {
@@ -102,7 +102,7 @@ impl Reply {
             serde_json::to_writer(&mut body, &line).expect("a reply is plain data");
             body.push(b'\n');
         }
-        Self::of(JSON_LINES, body)
+        Self::new(JSON_LINES, body)
     }
 
     /// A 404 for a row that does not exist. That is a normal result, so metrics count it as `ok`.
@@ -136,16 +136,16 @@ impl Reply {
     }
 
     /// Adds the headers for a row's location and version.
-    pub(crate) fn of_row(mut self, route: Option<&Route>, version: u64) -> Self {
+    pub(crate) fn with_row(mut self, route: Option<&Route>, version: u64) -> Self {
         route.into_iter().for_each(|route| header::insert_route(&mut self.headers, route));
         self.headers.insert(header::VERSION, header::unindexed(version));
         self
     }
 
-    /// Like [`Self::of_row`] for a read. Also adds the row's lifetime and lineage.
-    pub(crate) fn of_found(self, Found { row, route }: &Found) -> Self {
-        let Some(row) = row else { return self.of_row(route.as_ref(), 0) };
-        self.of_row(route.as_ref(), row.version)
+    /// Like [`Self::with_row`] for a read. Also adds the row's lifetime and lineage.
+    pub(crate) fn with_found(self, Found { row, route }: &Found) -> Self {
+        let Some(row) = row else { return self.with_row(route.as_ref(), 0) };
+        self.with_row(route.as_ref(), row.version)
             .with_number(header::TTL_MS, row.ttl_ms)
             .with_lease(row.lease())
             .with_number(header::CREATED, row.lineage.map(|lineage| lineage.created))
@@ -163,9 +163,9 @@ impl Reply {
         }
     }
 
-    /// Like [`Self::of_row`] for a write. Also marks a replay, and says why a value is missing.
-    pub(crate) fn of_write(self, written: &Written, shown: Shown) -> Self {
-        let reply = self.of_row(written.route.as_ref(), written.result.version());
+    /// Like [`Self::with_row`] for a write. Also marks a replay, and says why a value is missing.
+    pub(crate) fn with_written(self, written: &Written, shown: Shown) -> Self {
+        let reply = self.with_row(written.route.as_ref(), written.result.version());
         match (shown, written.result.value()) {
             (Shown::Withheld, _) => reply.with(header::VALUE, "withheld"),
             (Shown::Yes, Value::Omitted) => reply.with(header::REPLAY_VALUE, "omitted"),

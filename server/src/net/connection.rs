@@ -158,7 +158,7 @@ impl ListenerContext {
         activity: Arc<Activity>,
     ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<>, Caller)> {
         let Some(tls) = &self.tls else {
-            return Ok((Either::Left(watched(socket, activity)), Caller::of(remote.ip(), None)));
+            return Ok((Either::Left(watched(socket, activity)), Caller::new(remote.ip(), None)));
         };
         if plain::is_plain(&socket).await? {
             let _gone = plain::reject(socket).await;
@@ -168,7 +168,7 @@ impl ListenerContext {
         let acceptor = TlsAcceptor::from(Arc::clone(&config.server));
         let stream = acceptor.accept(watched(socket, activity)).await?;
         let session = stream.get_ref().1;
-        let mut caller = Caller::of(remote.ip(), config.identify(session));
+        let mut caller = Caller::new(remote.ip(), config.identify(session));
         caller.tls = caller.is_proxy.then(|| Arc::clone(tls));
         if caller.is_proxy
             && let Some([leaf, cas @ ..]) = session.peer_certificates()

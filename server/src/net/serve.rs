@@ -144,7 +144,7 @@ impl Server {
         if is_etcd && is_exposed && tls.is_none() {
             self.state.plaintext.record_port(port);
         }
-        let routes = Routes::of(
+        let routes = Routes::new(
             &self.state,
             Listener { port, is_tls: tls.is_some(), is_exposed, etcd_store },
         );

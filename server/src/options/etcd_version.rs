@@ -14,7 +14,7 @@ pub struct EtcdVersion {
 
 impl EtcdVersion {
     /// The newest release that all nodes of a cluster at this version can stand in for.
-    pub(crate) fn of_cluster(cluster_version: u32) -> Self {
+    pub(crate) fn for_cluster(cluster_version: u32) -> Self {
         match cluster_version {
             ETCD_3_6.. => Self { minor: 6, patch: 0 },
             _ => Self { minor: 5, patch: 30 },

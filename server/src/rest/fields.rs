@@ -27,12 +27,12 @@ pub(super) enum Encoding {
 
 impl Encoding {
     /// Returns the encoding for an object with these byte strings.
-    pub(super) fn of<'b>(fields: impl IntoIterator<Item = &'b Bytes>) -> Self {
+    pub(super) fn for_fields<'b>(fields: impl IntoIterator<Item = &'b Bytes>) -> Self {
         let is_text = fields.into_iter().all(|bytes| str::from_utf8(bytes).is_ok());
         if is_text { Self::Text } else { Self::Base64 }
     }
 
-    /// Encodes one of the byte strings that [`Self::of`] was given.
+    /// Encodes one of the byte strings that [`Self::for_fields`] was given.
     pub(super) fn encode(self, bytes: &[u8]) -> Cow<'_, str> {
         match self {
             Self::Text => str::from_utf8(bytes).unwrap_or_default().into(),
@@ -95,7 +95,7 @@ impl<'r> JsonRow<'r> {
     }
 
     fn without_value(row: &'r Row) -> Self {
-        let encoding = Encoding::of([&row.key, &row.value]);
+        let encoding = Encoding::for_fields([&row.key, &row.value]);
         Self {
             key: encoding.encode(&row.key),
             value: Cow::default(),

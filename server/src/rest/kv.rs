@@ -47,7 +47,7 @@ pub(crate) async fn get(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let key = row_key(request.rest_of_path(), &query)?;
     let revision = query.number("revision")?;
     let get = Get { collection, key, revision, consistency: query.consistency()? };
-    let preconditions = Preconditions::of(&request.head.headers)?;
+    let preconditions = Preconditions::from_headers(&request.head.headers)?;
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let found = async move { read(&guard, call, get, &preconditions).await };
@@ -63,12 +63,12 @@ pub(crate) async fn list(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let collection = request.collection()?;
     let call = request.call()?;
     let listing = list::parse(collection, &mut request)?;
-    let preconditions = Preconditions::of(&request.head.headers)?;
+    let preconditions = Preconditions::from_headers(&request.head.headers)?;
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let listed = async move { listing.run(&guard, call).await };
     let page = request.execute(timeout, false, listed).await?;
-    let reply = match preconditions.of_untagged() {
+    let reply = match preconditions.hold_for_untagged() {
         (false, _) => failed(),
         (_, false) => Reply::bare(StatusCode::NOT_MODIFIED),
         (true, true) => page,
@@ -124,7 +124,7 @@ async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), H
     let key = row_key(request.rest_of_path(), &query)?;
     let by = query.signed("by")?;
     let lifetime = query.lifetime()?;
-    let condition = Preconditions::of(&head.headers)?.condition();
+    let condition = Preconditions::from_headers(&head.headers)?.condition();
     if head.method == Method::POST && condition != Condition::Always {
         let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
         return Err(HttpError { code: "not_supported", ..HttpError::bad_request(text) });
@@ -165,7 +165,7 @@ async fn read(
         Some(_) if !preconditions.none_matches(version) => Reply::bare(StatusCode::NOT_MODIFIED),
         Some(row) => value(row.value.clone()),
     };
-    Ok(tagged(reply, version).of_found(&found))
+    Ok(tagged(reply, version).with_found(&found))
 }
 
 async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpError> {
@@ -187,14 +187,14 @@ async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpErr
     };
     let reply = reply.echo(lifetime, &written.result);
     Ok(if computes {
-        reply.of_write(&written, shown)
+        reply.with_written(&written, shown)
     } else {
-        reply.of_row(written.route.as_ref(), version).replay(written.replay)
+        reply.with_row(written.route.as_ref(), version).replay(written.replay)
     })
 }
 
 fn value(bytes: Bytes) -> Reply {
-    Reply::of("application/octet-stream", bytes)
+    Reply::new("application/octet-stream", bytes)
 }
 
 /// Adds the `ETag` of this version, if there is a row.

@@ -91,7 +91,7 @@ pub(crate) async fn get(request: Request<'_>) -> Result<Reply, HttpError> {
     let (collection, id) = lease_in_path(&request)?;
     let found = request.run(|guard, call| async move {
         let lease = guard.lease(call, collection, id, true).await?;
-        let encoding = Encoding::of(&lease.keys);
+        let encoding = Encoding::for_fields(&lease.keys);
         let keys = lease.keys.iter().map(|key| encoding.encode(key)).collect();
         Ok(Reply::json(&LeaseInfo { lease: listed(&lease), keys, encoding }))
     });

@@ -62,7 +62,7 @@ struct CommonPrefix<'p> {
 
 impl<'p> From<&'p Bytes> for CommonPrefix<'p> {
     fn from(prefix: &'p Bytes) -> Self {
-        let encoding = Encoding::of([prefix]);
+        let encoding = Encoding::for_fields([prefix]);
         Self { prefix: encoding.encode(prefix), encoding }
     }
 }

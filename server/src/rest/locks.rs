@@ -68,7 +68,7 @@ pub(crate) struct HolderMessage<'h> {
 
 impl<'h> From<&'h Holder> for LockHolder<'h> {
     fn from(Holder { key, lease, value, token }: &'h Holder) -> Self {
-        let encoding = Encoding::of([key, value]);
+        let encoding = Encoding::for_fields([key, value]);
         let key = encoding.encode(key);
         let value = encoding.encode(value);
         Self { key, value, encoding, lease: lease.map(String::from), token: *token }
@@ -116,7 +116,7 @@ struct ListedContender<'c> {
 
 impl<'l> From<&'l Lock> for ListedLock<'l> {
     fn from(Lock { name, holder, queue, waiting }: &'l Lock) -> Self {
-        let encoding = Encoding::of([name]);
+        let encoding = Encoding::for_fields([name]);
         let queue = queue.iter().map(Into::into).collect();
         let name = encoding.encode(name);
         Self { name, encoding, holder: holder.into(), queue, waiting: *waiting }
@@ -125,7 +125,7 @@ impl<'l> From<&'l Lock> for ListedLock<'l> {
 
 impl<'c> From<&'c Row> for ListedContender<'c> {
     fn from(row: &'c Row) -> Self {
-        let encoding = Encoding::of([&row.key]);
+        let encoding = Encoding::for_fields([&row.key]);
         let lease = row.lease().map(String::from);
         let created = row.lineage.map_or(0, |lineage| lineage.created);
         Self { key: encoding.encode(&row.key), encoding, lease, created }
@@ -171,7 +171,7 @@ pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
         let LockState { lease, ttl_ms, key, token, replay } =
             guard.lock(call, LockRequest { lock, lease, value, wait }).await?;
         let lease = lease.into();
-        let encoding = Encoding::of([&key]);
+        let encoding = Encoding::for_fields([&key]);
         let contender = Contender { lease, ttl_ms, key: encoding.encode(&key), encoding, token };
         let status = if token.is_some() { StatusCode::OK } else { StatusCode::ACCEPTED };
         Ok(Reply::json(&contender).status(status).replay(replay))

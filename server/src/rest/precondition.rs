@@ -24,9 +24,9 @@ enum Tags {
 }
 
 impl Preconditions {
-    pub(super) fn of(headers: &HeaderMap) -> Result<Self, HttpError> {
-        let if_match = Tags::of(headers, &IF_MATCH)?;
-        Ok(Self { if_match, if_none_match: Tags::of(headers, &IF_NONE_MATCH)? })
+    pub(super) fn from_headers(headers: &HeaderMap) -> Result<Self, HttpError> {
+        let if_match = Tags::parse(headers, &IF_MATCH)?;
+        Ok(Self { if_match, if_none_match: Tags::parse(headers, &IF_NONE_MATCH)? })
     }
 
     /// Whether `If-Match` holds for this version. Version 0 means no row.
@@ -40,7 +40,7 @@ impl Preconditions {
     }
 
     /// Whether `If-Match` and `If-None-Match` hold for a resource that exists and has no `ETag`.
-    pub(super) fn of_untagged(&self) -> (bool, bool) {
+    pub(super) fn hold_for_untagged(&self) -> (bool, bool) {
         let is_any = |tags: &Tags| matches!(tags, Tags::Any);
         (
             self.if_match.as_ref().is_none_or(is_any),
@@ -76,7 +76,7 @@ impl Preconditions {
 
 impl Tags {
     /// Parses a header. A version without quotes is accepted too, because shells strip them.
-    fn of(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, HttpError> {
+    fn parse(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, HttpError> {
         let values = headers.get_all(name).iter();
         let tags = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
         let tags: Vec<_> = tags.map(<[u8]>::trim_ascii).take(CONDITION_VERSIONS_MAX).collect();
@@ -130,7 +130,7 @@ mod tests {
         {
             let given = [(IF_MATCH, one), (IF_NONE_MATCH, other)].into_iter();
             let headers = given.filter_map(|(name, it)| Some((name, (*it)?.parse().unwrap())));
-            let condition = Preconditions::of(&headers.collect()).unwrap().condition();
+            let condition = Preconditions::from_headers(&headers.collect()).unwrap().condition();
             for (version, (a, b)) in (0..).zip(matches.iter().zip(none_matches)) {
                 let holds = condition.holds((version > 0).then_some((version, b"")));
                 assert_eq!(holds, *a && *b, "{one:?} and {other:?} of version {version}");
@@ -148,7 +148,7 @@ mod tests {
                 [IF_MATCH, IF_NONE_MATCH].into_iter().zip(input.bytes.split(|byte| *byte == b'\n'));
             let headers =
                 lines.filter_map(|(name, line)| Some((name, line.try_into().ok()?))).collect();
-            let parsed = match input.decode(|_| Preconditions::of(&headers)) {
+            let parsed = match input.decode(|_| Preconditions::from_headers(&headers)) {
                 Ok(parsed) => parsed,
                 Err(error) => return Taken::refused(error.text),
             };

@@ -34,7 +34,7 @@ pub(super) enum Framing {
 }
 
 impl Framing {
-    fn of(query: &Query<'_>) -> Result<Self, HttpError> {
+    fn from_query(query: &Query<'_>) -> Result<Self, HttpError> {
         match query.text("format")? {
             None | Some("" | "sse") => Ok(Self::Events),
             Some("ndjson" | "jsonl") => Ok(Self::Lines),
@@ -74,7 +74,7 @@ impl Framing {
 /// Whether a request for a stream opens server-sent events as an `EventSource` does.
 pub(super) fn is_event_source(head: &Parts, query: &Query<'_>) -> bool {
     let accepts_events = || head.headers.get(ACCEPT).is_some_and(|accept| accept == EVENT_STREAM);
-    Framing::of(query) == Ok(Framing::Events)
+    Framing::from_query(query) == Ok(Framing::Events)
         && head.method == Method::GET
         && (accepts_events() || head.headers.contains_key(header::LAST_EVENT_ID))
 }
@@ -86,7 +86,7 @@ pub(crate) fn retry_reply(error: &HttpError, head: &Parts) -> Reply {
     let cursor = head.headers.get(header::LAST_EVENT_ID).and_then(|id| id.to_str().ok());
     let id = cursor.map(|cursor| format!("id: {cursor}\n")).unwrap_or_default();
     let body = id + &Framing::Events.error(error);
-    Reply::of(EVENT_STREAM, body).with(header::ERROR, error.code).private()
+    Reply::new(EVENT_STREAM, body).with(header::ERROR, error.code).private()
 }
 
 /// A stream that has been admitted, but has no messages yet.
@@ -99,7 +99,7 @@ pub(super) struct Opening {
 impl Opening {
     /// Reads the parameter `format`, and admits the stream.
     pub(super) fn new(request: &Request<'_>, query: &Query<'_>) -> Result<Self, HttpError> {
-        let framing = Framing::of(query)?;
+        let framing = Framing::from_query(query)?;
         if request.context.is_relayed && request.head.method != Method::HEAD {
             return Err(relayed::no_streams());
         }

@@ -148,7 +148,7 @@ impl Shape {
             }
             (_, OpResult::Selected { .. }) => unreachable!("only etcd's API selects"),
             (_, OpResult::Written { value, previous }) => {
-                let encoding = Encoding::of(value);
+                let encoding = Encoding::for_fields(value);
                 TxnResult::Written {
                     version: revision,
                     value: value.as_ref().map(|value| encoding.encode(value)),

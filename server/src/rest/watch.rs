@@ -131,7 +131,7 @@ fn event(change: &Event, extras: Extras) -> Segments {
             WatchEvent::Put { row: json_row(row), previous: previous.map(json_row), time_ms }
         }
         EventKind::Delete(cause) => {
-            let encoding = Encoding::of([&row.key]);
+            let encoding = Encoding::for_fields([&row.key]);
             WatchEvent::Delete {
                 key: encoding.encode(&row.key),
                 encoding,

@@ -131,7 +131,7 @@ impl Endpoint {
     ) -> Result<(Guard, &Protected), HttpError> {
         context.check()?;
         let protected = self.protected.as_ref().ok_or_else(HttpError::wrong_method)?;
-        let credentials = Credentials::of(&context.caller, &head.headers);
+        let credentials = Credentials::from_headers(&context.caller, &head.headers);
         let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
         let mut guard =
             Guard::admit(state, context, credentials, has_own_id, protected.need, trace).await?;

@@ -66,7 +66,7 @@ impl ContextLayer {
         if self.listener.etcd_store.is_some() && !self.listener.is_tls {
             return Origin::without_tls(request.headers());
         }
-        Origin::of(&self.caller, request, &self.state.options.allowed_origins)
+        Origin::from_request(&self.caller, request, &self.state.options.allowed_origins)
     }
 
     fn context(&self, request: &Request, origin: &Origin) -> RequestContext {

@@ -49,7 +49,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    pub(crate) fn of(state: &Arc<ServerState>, listener: Listener) -> Self {
+    pub(crate) fn new(state: &Arc<ServerState>, listener: Listener) -> Self {
         let listener = Arc::new(listener);
         let bind = |router: StateRouter| Self {
             state: Arc::clone(state),

@@ -186,7 +186,7 @@ fn auth() -> ApiRouter {
 }
 
 async fn openapi(_: Request<'_>) -> Result<Reply, HttpError> {
-    Ok(Reply::of("application/json", OPENAPI))
+    Ok(Reply::new("application/json", OPENAPI))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ struct ListedNode {
 }
 
 impl NodeList {
-    pub(super) fn of(full: FullOverview) -> Self {
+    pub(super) fn new(full: FullOverview) -> Self {
         let zones = full.placement.node_zones;
         let listed = |node: Node| ListedNode { zone: zones.get(&node.name).cloned(), node };
         Self { nodes: full.overview.nodes.into_iter().map(listed).collect() }
@@ -53,7 +53,7 @@ struct ListedGroup {
 }
 
 impl GroupList {
-    pub(super) fn of(full: FullOverview) -> Self {
+    pub(super) fn new(full: FullOverview) -> Self {
         let dedicated = full.placement.dedicated_groups;
         let listed =
             |group: Group| ListedGroup { dedicated: dedicated.contains(&group.gid), group };

@@ -10,7 +10,7 @@ use api::service::LocalStore;
 
 use super::catalogue::{Metric, MetricType, metrics};
 use super::exposition::{Exposition, Format};
-use super::page::of_process;
+use super::page::write_process;
 use crate::metrics::store::{CODES, StoreMeters};
 use crate::state::ServerState;
 
@@ -93,25 +93,25 @@ pub(super) fn write(
     let gid = store.position.map(|position| position.group);
     let group = metrics.groups.iter().find(|group| Some(group.group) == gid);
     let mut page = Exposition::new(format);
-    of_member(&mut page, state);
-    of_consensus(&mut page, store, group);
-    of_size(&mut page, store);
-    of_operations(&mut page, meters);
-    of_disk(&mut page, &metrics, group);
-    of_peers(&mut page, &metrics.traffic);
-    of_calls(&mut page, meters);
-    of_process(&mut page);
+    write_member(&mut page, state);
+    write_consensus(&mut page, store, group);
+    write_size(&mut page, store);
+    write_operations(&mut page, meters);
+    write_disk(&mut page, &metrics, group);
+    write_peers(&mut page, &metrics.traffic);
+    write_calls(&mut page, meters);
+    write_process(&mut page);
     page.finish()
 }
 
-fn of_member(page: &mut Exposition, state: &ServerState) {
+fn write_member(page: &mut Exposition, state: &ServerState) {
     let version = state.etcd_version();
     page.family(&VERSION).sample(&[&version.to_string()], 1_u8);
     page.family(&CLUSTER_VERSION).sample(&[&version.short()], 1_u8);
     page.family(&ID).sample(&[&format!("{:x}", state.service.status().node_id)], 1_u8);
 }
 
-fn of_operations(page: &mut Exposition, store: &StoreMeters) {
+fn write_operations(page: &mut Exposition, store: &StoreMeters) {
     page.family(&PUTS).sample(&[], store.puts.get());
     page.family(&DELETES).sample(&[], store.deletes.get());
     page.family(&RANGES).sample(&[], store.ranges.get());
@@ -119,7 +119,7 @@ fn of_operations(page: &mut Exposition, store: &StoreMeters) {
     page.family(&WATCHERS).sample(&[], Arc::strong_count(&store.watches) as u64 - 1);
 }
 
-fn of_consensus(page: &mut Exposition, store: &LocalStore, group: Option<&GroupMetrics>) {
+fn write_consensus(page: &mut Exposition, store: &LocalStore, group: Option<&GroupMetrics>) {
     let raft = group.map(|group| &group.raft);
     page.family(&HAS_LEADER).sample(&[], u8::from(store.leader.is_some()));
     page.family(&IS_LEADER).sample(&[], u8::from(raft.is_some_and(|raft| raft.is_leader)));
@@ -130,7 +130,7 @@ fn of_consensus(page: &mut Exposition, store: &LocalStore, group: Option<&GroupM
     page.optional(&FAILED, raft.map(|raft| raft.failed));
 }
 
-fn of_size(page: &mut Exposition, store: &LocalStore) {
+fn write_size(page: &mut Exposition, store: &LocalStore) {
     // An alert divides by the size.
     let size = store.stats.map(|stats| QuotaUsage::new(store.bytes_max, stats).used_bytes.max(1));
     page.optional(&QUOTA, size.and(Some(store.bytes_max)));
@@ -140,7 +140,7 @@ fn of_size(page: &mut Exposition, store: &LocalStore) {
     page.optional(&REVISION, size.and(Some(store.revision)));
 }
 
-fn of_disk(page: &mut Exposition, metrics: &Metrics, group: Option<&GroupMetrics>) {
+fn write_disk(page: &mut Exposition, metrics: &Metrics, group: Option<&GroupMetrics>) {
     let mut syncs = page.family(&WAL_FSYNC);
     if let Some(log) = &metrics.log {
         syncs.distribution(&[], &log.sync);
@@ -151,7 +151,7 @@ fn of_disk(page: &mut Exposition, metrics: &Metrics, group: Option<&GroupMetrics
     }
 }
 
-fn of_peers(page: &mut Exposition, peers: &[PeerTraffic]) {
+fn write_peers(page: &mut Exposition, peers: &[PeerTraffic]) {
     let id = |peer: &PeerTraffic| format!("{:x}", peer.node.0);
     let mut round_trips = page.family(&ROUND_TRIP);
     for peer in peers {
@@ -168,7 +168,7 @@ fn of_peers(page: &mut Exposition, peers: &[PeerTraffic]) {
     each_peer(&PEER_RECEIVED, |peer| peer.received_bytes);
 }
 
-fn of_calls(page: &mut Exposition, store: &StoreMeters) {
+fn write_calls(page: &mut Exposition, store: &StoreMeters) {
     let sent: u64 = store.methods.iter().map(|meters| meters.sent_bytes.get()).sum();
     let received: u64 = store.methods.iter().map(|meters| meters.received_bytes.get()).sum();
     page.family(&CLIENT_SENT).sample(&[], sent);

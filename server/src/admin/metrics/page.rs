@@ -22,30 +22,30 @@ use crate::state::ServerState;
 pub(super) fn write(state: &ServerState, format: Format) -> String {
     let metrics = state.service.metrics();
     let mut page = Exposition::new(format);
-    of_node(&mut page, state);
+    write_node(&mut page, state);
     let status = state.service.status();
     let diagnostics = state.service.diagnostics();
-    of_stalls(&mut page, &status.node, &diagnostics);
-    of_requests(&mut page, state, &metrics);
+    write_stalls(&mut page, &status.node, &diagnostics);
+    write_requests(&mut page, state, &metrics);
     page.family(&metric::LOW_SPACE_HISTORIES).sample(&[], diagnostics.low_space_histories.len());
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
-    of_quotas(&mut page, &diagnostics);
-    of_backups(&mut page, &diagnostics);
+    write_quotas(&mut page, &diagnostics);
+    write_backups(&mut page, &diagnostics);
     describe_auth(&mut page, state);
-    of_connections(&mut page, &state.counters);
-    of_certificates(&mut page, state);
-    of_cluster(&mut page, &status);
-    of_zones(&mut page, status, diagnostics.clone());
-    of_peers(&mut page, &metrics, &diagnostics);
-    of_consensus(&mut page, &metrics);
-    of_storage(&mut page, &metrics);
-    of_repairs(&mut page, &diagnostics);
-    of_memory(&mut page, &state.options.memory);
-    of_process(&mut page);
+    write_connections(&mut page, &state.counters);
+    write_certificates(&mut page, state);
+    write_cluster(&mut page, &status);
+    write_zones(&mut page, status, diagnostics.clone());
+    write_peers(&mut page, &metrics, &diagnostics);
+    write_consensus(&mut page, &metrics);
+    write_storage(&mut page, &metrics);
+    write_repairs(&mut page, &diagnostics);
+    write_memory(&mut page, &state.options.memory);
+    write_process(&mut page);
     page.finish()
 }
 
-fn of_node(page: &mut Exposition, state: &ServerState) {
+fn write_node(page: &mut Exposition, state: &ServerState) {
     page.family(&metric::BUILD).sample(&[env!("CARGO_PKG_VERSION")], 1);
     page.family(&metric::SERVER_START).sample(&[], state.started_ms as f64 / 1e3);
     let mut checks = page.family(&metric::HEALTH);
@@ -54,7 +54,7 @@ fn of_node(page: &mut Exposition, state: &ServerState) {
     }
 }
 
-fn of_stalls(page: &mut Exposition, node: &str, diagnostics: &Diagnostics) {
+fn write_stalls(page: &mut Exposition, node: &str, diagnostics: &Diagnostics) {
     let mut write = |metric: &'static Metric, value: fn(&Stall) -> f64| {
         let mut family = page.family(metric);
         for stage in Stage::ALL {
@@ -67,14 +67,14 @@ fn of_stalls(page: &mut Exposition, node: &str, diagnostics: &Diagnostics) {
     write(&metric::AT_FAULT, |stall| stall.at_fault.into());
 }
 
-fn of_repairs(page: &mut Exposition, diagnostics: &Diagnostics) {
+fn write_repairs(page: &mut Exposition, diagnostics: &Diagnostics) {
     let finished = diagnostics.repairs.iter().filter(|repair| repair.finished).count();
     let mut family = page.family(&metric::REPAIRS);
     family.sample(&["running"], diagnostics.repairs.len() - finished);
     family.sample(&["finished"], finished);
 }
 
-fn of_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
+fn write_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
     let mut write = |metric: &'static Metric, value: fn(&QuotaUsage) -> u64| {
         let mut family = page.family(metric);
         for (name, usage) in &diagnostics.quotas {
@@ -86,7 +86,7 @@ fn of_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {
     write(&metric::QUOTA_EXCEEDED, |usage| usage.exceeded.into());
 }
 
-fn of_backups(page: &mut Exposition, diagnostics: &Diagnostics) {
+fn write_backups(page: &mut Exposition, diagnostics: &Diagnostics) {
     let backups = diagnostics.backups.clone().unwrap_or_default();
     let taken_ms = backups.last.map_or(0, |last| last.taken_ms);
     page.family(&metric::BACKUP_LAST_SUCCESS).sample(&[], taken_ms as f64 / 1e3);
@@ -94,7 +94,7 @@ fn of_backups(page: &mut Exposition, diagnostics: &Diagnostics) {
     page.family(&metric::BACKUP_FAILURES).sample(&[], backups.failures);
 }
 
-fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
+fn write_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
     let apis = [
         ("command", &state.requests),
         ("etcd", &state.etcd_requests),
@@ -123,7 +123,7 @@ fn of_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
     page.family(&metric::WATCH_EVENTS).sample(&[], state.counters.watch_events.get());
 }
 
-fn of_memory(page: &mut Exposition, memory: &NodeMemory) {
+fn write_memory(page: &mut Exposition, memory: &NodeMemory) {
     page.family(&metric::MEMORY_LIMIT).sample(&[], memory.limit_bytes);
     let budgets = [
         ("requests", &memory.requests),
@@ -153,7 +153,7 @@ fn describe_auth(page: &mut Exposition, state: &ServerState) {
     }
 }
 
-fn of_connections(page: &mut Exposition, counters: &Counters) {
+fn write_connections(page: &mut Exposition, counters: &Counters) {
     page.family(&metric::CONNECTIONS_ACCEPTED).sample(&[], counters.accepted.get());
     page.family(&metric::CONNECTIONS_REFUSED)
         .sample(&["full"], counters.refused_full.get())
@@ -165,14 +165,14 @@ fn of_connections(page: &mut Exposition, counters: &Counters) {
     page.family(&metric::HANDSHAKES_FAILED).sample(&[], counters.handshakes_failed.get());
 }
 
-fn of_certificates(page: &mut Exposition, state: &ServerState) {
+fn write_certificates(page: &mut Exposition, state: &ServerState) {
     let mut expiry = page.family(&metric::CERTIFICATE_EXPIRY);
     for (role, valid_until) in state.expiries.read() {
         expiry.sample(&[role.name()], valid_until.unix_seconds());
     }
 }
 
-fn of_cluster(page: &mut Exposition, status: &Status) {
+fn write_cluster(page: &mut Exposition, status: &Status) {
     // A removed node gets no more updates, so its view would raise alerts forever.
     let overview = status.cluster.as_ref();
     let overview = overview
@@ -205,7 +205,7 @@ fn of_cluster(page: &mut Exposition, status: &Status) {
 }
 
 /// Assesses the zones like `/v1/health`, but from this node's view alone.
-fn of_zones(page: &mut Exposition, status: Status, diagnostics: Diagnostics) {
+fn write_zones(page: &mut Exposition, status: Status, diagnostics: Diagnostics) {
     let own = EndpointResponse { endpoint: String::new(), status: Ok(status), diagnostics };
     let report = Report::from_responses(vec![own]);
     page.optional(&metric::DATA_ZONES, (!report.zones.is_empty()).then(|| report.data_zones()));
@@ -220,7 +220,7 @@ fn shards_pending(overview: &Overview) -> usize {
     overview.transfers.iter().fold(ShardSet::default(), |all, transfer| all | transfer.shards).len()
 }
 
-fn of_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics) {
+fn write_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics) {
     let mut reachable = page.family(&metric::PEER_REACHABLE);
     for (peer, is_reachable) in &metrics.peers {
         reachable.sample(&[peer], u8::from(*is_reachable));
@@ -236,7 +236,7 @@ fn of_peers(page: &mut Exposition, metrics: &Metrics, diagnostics: &Diagnostics)
     page.family(&metric::FOREIGN_PEERS).sample(&[], diagnostics.foreign_nodes.len());
 }
 
-fn of_consensus(page: &mut Exposition, metrics: &Metrics) {
+fn write_consensus(page: &mut Exposition, metrics: &Metrics) {
     each_group(page, &metric::HAS_LEADER, metrics, |group| group.raft.has_leader.into());
     each_group(page, &metric::IS_LEADER, metrics, |group| group.raft.is_leader.into());
     each_group(page, &metric::TERM, metrics, |group| group.raft.term);
@@ -259,7 +259,7 @@ fn of_consensus(page: &mut Exposition, metrics: &Metrics) {
     each_group(page, &metric::LOG_BEHIND_SNAPSHOT, metrics, behind);
 }
 
-fn of_storage(page: &mut Exposition, metrics: &Metrics) {
+fn write_storage(page: &mut Exposition, metrics: &Metrics) {
     let mut syncs = page.family(&metric::WAL_FSYNC);
     if let Some(log) = &metrics.log {
         syncs.distribution(&[], &log.sync);
@@ -281,10 +281,10 @@ fn of_storage(page: &mut Exposition, metrics: &Metrics) {
     each_group(page, &metric::SNAPSHOTS_DEFERRED, metrics, deferred);
     let failed = |group: &GroupMetrics| group.raft.arrivals_failed;
     each_group(page, &metric::SNAPSHOT_ARRIVALS_FAILED, metrics, failed);
-    of_disk(page, metrics);
+    write_disk(page, metrics);
 }
 
-fn of_disk(page: &mut Exposition, metrics: &Metrics) {
+fn write_disk(page: &mut Exposition, metrics: &Metrics) {
     let states = || metrics.groups.iter().map(|group| &group.state);
     // A sum that lacks one of its parts would be a wrong number.
     let state_bytes = states().map(|state| state.used_bytes).sum::<Option<u64>>();
@@ -308,7 +308,7 @@ fn of_disk(page: &mut Exposition, metrics: &Metrics) {
     );
 }
 
-pub(super) fn of_process(page: &mut Exposition) {
+pub(super) fn write_process(page: &mut Exposition) {
     let process = platform::usage::Usage::read();
     let now = clock::now_seconds();
     page.optional(&metric::CPU, process.map(|process| process.cpu_seconds));

@@ -16,7 +16,7 @@ fn read(body: &str) -> Result<CheckedCommand, HttpError> {
 
 fn check_fields(body: &Bytes, requested: Option<Consistency>) -> Result<CheckedCommand, HttpError> {
     let fields = parse(body)?;
-    check(Verb::of(fields.action.as_deref())?, fields, body, VALUE_BYTES_MAX, requested)
+    check(Verb::for_action(fields.action.as_deref())?, fields, body, VALUE_BYTES_MAX, requested)
 }
 
 fn action(body: &str) -> Action {

@@ -24,8 +24,10 @@ impl KvStore for GrpcCall {
 
     async fn get(&self, request: Request<GetRequest>) -> GrpcResult<GetReply> {
         let found = self.kv("get", dkv::get(request.into_inner().key)).await?;
-        let row =
-            found.into_inner().row.ok_or_else(|| status::of(&HttpError::not_found(dkv::NO_ROW)))?;
+        let row = found
+            .into_inner()
+            .row
+            .ok_or_else(|| status::from_error(&HttpError::not_found(dkv::NO_ROW)))?;
         Ok(Response::new(GetReply { key: row.key, value: row.value }))
     }
 }
@@ -33,6 +35,8 @@ impl KvStore for GrpcCall {
 #[tonic::async_trait]
 impl ClusterService for GrpcCall {
     async fn status(&self, _: Request<StatusRequest>) -> GrpcResult<StatusReply> {
-        dkv::status(&self.guard.state).map(Response::new).map_err(|error| status::of(&error))
+        dkv::status(&self.guard.state)
+            .map(Response::new)
+            .map_err(|error| status::from_error(&error))
     }
 }
