@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::{Cluster, Command, Options};
 
 const OK: &str = r#"{"msg":"ok"}"#;
-const FRIEND: &str = r#"{"elliot":"Rami Malek","darlene":"Carly Chaikin"}"#;
+const OBJECT: &str = r#"{"shape":"round table","colour":"dark green"}"#;
 const JSON: &str = "-H 'Content-Type: application/json'";
 
 struct Ravel(Cluster);
@@ -73,50 +73,45 @@ async fn value_is_an_alias_of_val() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_put_stores_a_string() {
-    Ravel::start().await.put("dogegod", "value", r#""Elon Musk""#);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_put_stores_an_object() {
-    Ravel::start().await.put("hello_friend", "value", FRIEND);
+    Ravel::start().await.put("furniture", "value", OBJECT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_get_responds_with_val() {
+async fn a_put_stores_a_string_and_a_get_returns_it_as_val() {
     let ravel = Ravel::start().await;
-    ravel.put("dogegod", "value", r#""Elon Musk""#);
-    let row = r#"{"key":"dogegod","val":"Elon Musk"}"#;
-    assert_eq!(ravel.post("/get", r#"{"key":"dogegod"}"#), (200, row.to_owned()));
+    ravel.put("greeting", "value", r#""hello world""#);
+    let row = r#"{"key":"greeting","val":"hello world"}"#;
+    assert_eq!(ravel.post("/get", r#"{"key":"greeting"}"#), (200, row.to_owned()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn types_survive_a_restart_of_every_process() {
     let mut ravel = Ravel(Cluster::start_with(Options::default().nodes(3)).await);
     ravel.put("the_answer", "val", "42");
-    ravel.put("hello_friend", "val", FRIEND);
+    ravel.put("furniture", "val", OBJECT);
     ravel.0.kill_all();
     ravel.0.resume(&[]).await;
     ravel.has("the_answer", "42");
-    ravel.has("hello_friend", FRIEND);
+    ravel.has("furniture", OBJECT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_delete_returns_ok() {
     let ravel = Ravel::start().await;
-    ravel.put("dogegod", "val", "1");
+    ravel.put("greeting", "val", "1");
     for _ in 0..2 {
-        assert_eq!(ravel.post("/delete", r#"{"key":"dogegod"}"#), (200, OK.to_owned()));
+        assert_eq!(ravel.post("/delete", r#"{"key":"greeting"}"#), (200, OK.to_owned()));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_key_is_not_found() {
     let ravel = Ravel::start().await;
-    ravel.put("dogegod", "val", "1");
-    ravel.post("/delete", r#"{"key":"dogegod"}"#);
+    ravel.put("greeting", "val", "1");
+    ravel.post("/delete", r#"{"key":"greeting"}"#);
     let not_found = r#"{"error":"Key not found"}"#.to_owned();
-    assert_eq!(ravel.post("/get", r#"{"key":"dogegod"}"#), (404, not_found));
+    assert_eq!(ravel.post("/get", r#"{"key":"greeting"}"#), (404, not_found));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,12 +168,12 @@ async fn the_root_responds_with_a_string() {
 #[tokio::test(flavor = "multi_thread")]
 async fn other_http_methods_work_like_post() {
     let ravel = Ravel::start().await;
-    let row = r#"{"key":"dogegod","val":1}"#;
-    for (path, flags) in [("/delete?key=dogegod", ""), ("/delete", r#"-d '{"key":"dogegod"}'"#)] {
+    let row = r#"{"key":"greeting","val":1}"#;
+    for (path, flags) in [("/delete?key=greeting", ""), ("/delete", r#"-d '{"key":"greeting"}'"#)] {
         assert_eq!(ravel.curl("/put", &format!("-X PUT -d '{row}'")), (200, OK.to_owned()));
-        assert_eq!(ravel.curl("/get?key=dogegod", ""), (200, row.to_owned()));
+        assert_eq!(ravel.curl("/get?key=greeting", ""), (200, row.to_owned()));
         assert_eq!(ravel.curl(path, &format!("-X DELETE {flags}")), (200, OK.to_owned()));
-        assert_eq!(ravel.curl("/get?key=dogegod", "").0, 404);
+        assert_eq!(ravel.curl("/get?key=greeting", "").0, 404);
     }
 }
 
