@@ -104,8 +104,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, HttpError> {
     let mut complaint = None;
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let mut json = serde_json::Deserializer::from_slice(body);
-    let object =
-        Object { level: Level::CheckedCommand, fields: &mut fields, complaint: &mut complaint };
+    let object = Object { level: Level::Command, fields: &mut fields, complaint: &mut complaint };
     let Err(error) = object.deserialize(&mut json).and_then(|()| json.end()) else {
         return Ok(fields);
     };
@@ -123,7 +122,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, HttpError> {
 /// Which of the two objects of a request is being read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Level {
-    CheckedCommand,
+    Command,
     Payload,
 }
 
@@ -140,13 +139,13 @@ impl<'b> Object<'_, 'b> {
     fn field<M: MapAccess<'b>>(&mut self, name: &str, map: &mut M) -> Result<(), M::Error> {
         let fields = &mut *self.fields;
         match (self.level, name) {
-            (Level::CheckedCommand, "action") => fields.action = map.next_value()?,
-            (Level::CheckedCommand, "payload") => {
+            (Level::Command, "action") => fields.action = map.next_value()?,
+            (Level::Command, "payload") => {
                 let complaint = &mut *self.complaint;
                 map.next_value_seed(Object { level: Level::Payload, fields, complaint })?;
             }
             // The request's own object has depth 1.
-            (Level::CheckedCommand, _) => _ = map.next_value_seed(Skip { depth: 2 })?,
+            (Level::Command, _) => _ = map.next_value_seed(Skip { depth: 2 })?,
             (Level::Payload, "collection") => fields.collection = map.next_value()?,
             (Level::Payload, "value") => fields.value = map.next_value()?,
             (Level::Payload, "key") => fields.key = map.next_value()?,
@@ -177,8 +176,8 @@ impl<'b> Object<'_, 'b> {
 /// The message for a field whose value has the wrong type.
 fn wrong_type(level: Level, name: &str) -> String {
     let wanted = match (level, name) {
-        (Level::CheckedCommand, "action") => return "action must be a string".to_owned(),
-        (Level::CheckedCommand, "payload") => return "payload must be an object".to_owned(),
+        (Level::Command, "action") => return "action must be a string".to_owned(),
+        (Level::Command, "payload") => return "payload must be an object".to_owned(),
         (Level::Payload, "collection" | "value" | "key" | "consistency") => "a string",
         (Level::Payload, "end" | "prefix" | "cursor" | "lease") => "a string",
         (Level::Payload, "expected") => "a string or null",
@@ -207,7 +206,7 @@ impl<'b> Visitor<'b> for Object<'_, 'b> {
         match self.level {
             // A payload may be absent, and null is how some clients say so.
             Level::Payload => Ok(()),
-            Level::CheckedCommand => Err(E::invalid_type(de::Unexpected::Unit, &self)),
+            Level::Command => Err(E::invalid_type(de::Unexpected::Unit, &self)),
         }
     }
 
