@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_repetition_disorder_and_strangers_are_found() {
+    fn check_reports_lost_repeated_reordered_and_unsent_appends() {
         assert_eq!(broken("").len(), 1);
         assert_eq!(broken("w1.0;w1.0;").len(), 1);
         assert_eq!(broken("w1.1;w1.0;").len(), 1);

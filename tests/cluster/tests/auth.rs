@@ -47,7 +47,7 @@ async fn wait_unauthorized(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_token_stays_out_and_nothing_secret_is_logged() {
+async fn revoked_token_stays_rejected_and_no_secret_is_logged() {
     let cluster = Cluster::start_with(Options::default().nodes(3).small_snapshots()).await;
     let (operator, away) = (cluster.operator(), cluster.node(2));
     let admin = operator.enable_auth(true, None).await.unwrap().token;

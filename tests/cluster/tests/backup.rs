@@ -228,7 +228,7 @@ async fn a_restore_outlasts_the_loss_of_both_other_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
+async fn killed_restore_serves_nothing_and_can_resume() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
     let (mut first, sum) = begin_restore(&mut cluster).await;
     first.kill().and_then(|()| first.wait()).unwrap();
@@ -246,7 +246,7 @@ async fn a_restore_that_is_killed_serves_nothing_and_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_that_nobody_reads_hold_up_no_write_and_end_with_their_node() {
+async fn unread_backups_block_no_write_and_end_with_their_node() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&cluster, 100);
     let library = cluster.library();

@@ -118,7 +118,7 @@ async fn with_collections() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn through_the_proxy_a_request_is_one_request_and_nobody_gets_anothers_answer() {
+async fn proxy_allows_no_request_smuggling_and_mixes_up_no_responses() {
     let cluster = with_collections().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let counted = async || (served(&cluster).await, proxy.responses_from_nodes().await);
@@ -141,7 +141,7 @@ async fn through_the_proxy_a_request_is_one_request_and_nobody_gets_anothers_ans
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_a_node_a_request_is_one_request() {
+async fn node_allows_no_request_smuggling() {
     let cluster = with_collections().await;
     let base = cluster.node(0).client.base();
     let wrong = wrong(&cluster, "node", base, &cluster.ca, |case| case.node).await;

@@ -27,7 +27,7 @@ async fn wait_for_output(cluster: &Cluster, words: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dev_says_what_it_made_and_its_commands_work_as_pasted() {
+async fn dev_reports_its_cluster_and_its_commands_work_as_pasted() {
     let cluster = Cluster::start().await;
     for path in [&cluster.ca, &cluster.client_cert, &cluster.client_key] {
         assert!(path.is_absolute(), "{}", path.display());
@@ -95,7 +95,7 @@ async fn dev_reports_a_death_restarts_nothing_and_stops_restarted_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dev_takes_over_nodes_that_outlived_its_own_death() {
+async fn dev_adopts_running_nodes_after_it_was_killed() {
     let mut cluster = Cluster::start().await;
     cluster.node(0).client.ok(&Command::put("dev", "kept")).await;
     let pids: Vec<_> = cluster.nodes.iter().map(tests::Node::pid).collect();

@@ -42,7 +42,7 @@ async fn a_stale_read_of_a_leader_finds_what_it_just_wrote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rdbv2_requests_are_answered_the_same_through_every_node() {
+async fn rdbv2_requests_get_the_same_response_from_every_node() {
     let cluster = Cluster::start().await;
     for node in &cluster.nodes {
         let other = cluster.node((node.index + 1) % cluster.nodes.len());
@@ -59,7 +59,7 @@ async fn rdbv2_requests_are_answered_the_same_through_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_keeps_its_key_through_the_death_of_leaders_and_of_all() {
+async fn value_keeps_its_key_after_leader_crashes_and_a_full_restart() {
     let mut cluster = Cluster::start().await;
     let check = async |cluster: &Cluster| {
         for node in cluster.running() {

@@ -27,7 +27,7 @@ fn footprint(node: &Node) -> Footprint {
 
 /// Clients give up at any moment of their request, under load.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_give_up_leave_nothing_hanging_and_nothing_half_done() {
+async fn disconnected_clients_leave_no_stuck_request_or_partial_write() {
     let cluster = Cluster::start().await;
     let before: Vec<_> = cluster.nodes.iter().map(footprint).collect();
     let size = Size { writers: 8, put_writers: 0, readers: 2, keys: 50 };

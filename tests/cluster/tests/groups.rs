@@ -110,7 +110,7 @@ async fn leaves_nothing(cluster: &Cluster, gid: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_restart() {
+async fn requests_continue_while_groups_change_and_data_survives_a_restart() {
     let mut cluster = Cluster::start().await;
     let versions = append(&cluster.node(0).client, "first", false).await;
     let (load, stop) = (Workload::without_failures(&cluster.library(), "load"), Arc::default());
@@ -155,7 +155,7 @@ async fn writes_retries_and_scans_go_on_while_groups_change_and_all_survives_a_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_removal_of_a_dead_group_says_what_it_waits_for_and_can_be_taken_back() {
+async fn removal_of_a_dead_group_reports_what_blocks_it_and_can_be_canceled() {
     let cluster = Cluster::start_with(Options::default().nodes(3).groups(1)).await;
     let versions = append(&cluster.node(0).client, "first", false).await;
     ctl::<Plan>(&cluster, "group add --replicas 1");

@@ -100,7 +100,7 @@ async fn an_id_used_for_another_request_is_rejected_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_id_is_remembered_through_a_drop_and_the_death_of_everybody() {
+async fn request_id_survives_a_drop_and_a_full_restart() {
     let mut cluster = Cluster::start().await;
     let append = Command::append(COLLECTION, "k", "once").id("before-the-drop");
     cluster.node(0).client.ok(&append).await;

@@ -19,7 +19,7 @@ const REFUSED: Option<i32> = Some(22);
 /// The old copy lacks an acknowledged write. If it voted, it could form a majority without that
 /// write together with two other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_put_back_from_an_old_copy_takes_no_part_and_the_newest_does() {
+async fn old_copy_of_a_directory_is_rejected_and_the_newest_is_accepted() {
     let cluster = Cluster::start().await;
     let node = cluster.node(2);
     let [old, newest] = ["old", "newest"].map(|name| cluster.root().join(name));
@@ -93,7 +93,7 @@ async fn a_copy_of_a_running_directory_stops_and_names_the_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_others_are_rejected() {
+async fn directory_of_another_program_or_node_is_rejected() {
     let cluster = Cluster::start().await;
     let [node, other] = [cluster.node(1), cluster.node(2)];
     let kept = cluster.root().join("kept");

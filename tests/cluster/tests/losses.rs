@@ -41,7 +41,7 @@ const LOST: [Lost; 5] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
+async fn node_that_lost_a_file_refuses_to_run_and_prints_a_hint() {
     let cluster = Cluster::start_with(crate::flips::without_repair()).await;
     let node = cluster.holder(&[1]).await;
     node.client.ok(&Command::put("rows", "acknowledged")).await;
@@ -78,7 +78,7 @@ async fn a_node_that_lost_a_file_takes_no_part_and_says_what_to_do() {
 
 /// No node has taken a snapshot yet, and the other nodes have moved ahead.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_a_young_cluster_lost_comes_from_a_snapshot_that_a_peer_takes() {
+async fn rebuild_makes_a_peer_take_a_snapshot_if_none_exists() {
     let cluster = Cluster::start().await;
     let node = cluster.holder(&[1, 2]).await;
     let other = cluster.beside(node);

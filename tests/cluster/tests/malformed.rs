@@ -121,7 +121,7 @@ fn nonsense() -> Vec<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nonsense_is_refused_fast_and_reaches_no_log() {
+async fn malformed_requests_are_rejected_fast_and_reach_no_log() {
     let cluster = Cluster::start().await;
     is_writable(&cluster, "before").await;
     cluster.wait_caught_up(WAIT_MAX).await;
@@ -222,7 +222,7 @@ async fn oversized_frames(cluster: &Cluster) {
 
 /// Opens connections that stall at various points and are never closed by the client.
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_and_abandoned_connections_are_cut_and_disturb_nobody() {
+async fn slow_and_abandoned_connections_are_closed_without_affecting_others() {
     let cluster = Cluster::start().await;
     is_writable(&cluster, "before").await;
     let node = cluster.node(0);
@@ -304,7 +304,7 @@ async fn flood(clients: &[Client], round: usize) -> (Vec<String>, usize) {
 
 /// All other nodes are paused, so requests queue up until the node reaches its limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn more_requests_than_fit_are_refused_as_busy_and_never_applied() {
+async fn excess_requests_are_rejected_as_busy_and_never_applied() {
     let options = Options::default().alone().set("limits.request_timeout", "10s");
     let cluster = Cluster::start_with(options).await;
     let node = cluster.node(0);

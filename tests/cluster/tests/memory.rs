@@ -16,7 +16,7 @@ const SAMPLE: Duration = Duration::from_millis(200);
 const BULK: Bulk = Bulk { rows: 40_000, value_bytes: 100, writers: 128 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_hold_little_when_idle_bounded_under_load_and_start_soon_after_a_kill() {
+async fn node_memory_is_bounded_and_restarts_after_a_kill_are_fast() {
     let mut cluster = Cluster::start_with(Options::default().alone()).await;
     eprintln!("a new cluster was up after {:?}", cluster.started_within);
     for node in &cluster.nodes {

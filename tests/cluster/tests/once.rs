@@ -44,7 +44,7 @@ struct Outcomes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_under_way_at_a_node_that_is_killed_takes_effect_once() {
+async fn write_in_flight_applies_once_when_its_node_is_killed() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let secret = cluster.operator().enable_auth(true, None).await.unwrap().token;

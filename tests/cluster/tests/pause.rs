@@ -15,7 +15,7 @@ const PROGRESS_MAX: Duration = Duration::from_secs(60);
 /// Writers use the other nodes, while readers and put writers use only the paused node. Their
 /// requests wait in its sockets, and are the first that it handles when it resumes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_leader_that_wakes_shows_nothing_old_and_acknowledges_nothing_false() {
+async fn resumed_leader_serves_no_stale_read_and_loses_no_acknowledged_write() {
     let cluster = Cluster::start().await;
     for round in 0..3 {
         let leader = cluster.leader(1 + round % 2).await;

@@ -54,7 +54,7 @@ fn every_route_action_and_method_has_a_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_principal_is_let_in_where_the_table_says() {
+async fn each_principal_is_authorized_according_to_the_table() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let (operator, node) = (cluster.operator(), &cluster.node(0).client);

@@ -23,7 +23,7 @@ async fn recovered(old: Cluster, directories: &str) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_newest_survivor_counts_and_the_originals_stay() {
+async fn recovery_uses_the_newest_survivor_and_keeps_the_originals() {
     let mut old = Cluster::start_with(Options::default().replicas(5)).await;
     fill(&old, 100);
     old.node(0).kill();

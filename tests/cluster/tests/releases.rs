@@ -307,7 +307,7 @@ async fn has_voters(cluster: &Cluster, voters: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_old_node_is_removed_with_the_raise_once_no_other_old_one_is_left() {
+async fn dead_old_node_can_be_removed_once_all_others_are_upgraded() {
     let cluster = upgradable(V0_1, NODES).await;
     let load = Workload::without_failures(&cluster.library(), "dead");
     restart(&cluster.nodes[..3]).await;

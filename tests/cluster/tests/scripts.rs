@@ -19,7 +19,7 @@ fn generate(home: &Path, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn certificates_are_for_names_that_are_names_and_for_clocks_that_are_behind() {
+fn certificates_require_valid_hosts_and_are_backdated() {
     let home = tempfile::Builder::new().prefix("rdb with space ").tempdir().unwrap();
     for wrong in ["db.example.org:8443", "10.0.0.300", "https://db.example.org", ""] {
         let rejected = generate(home.path(), &["--host", wrong]);
@@ -245,7 +245,7 @@ fn a_restore_resumes_with_the_same_backup_and_overwrites_nothing() {
 }
 
 #[test]
-fn containers_run_as_0_only_where_that_is_the_caller() {
+fn containers_run_as_uid_0_only_in_a_rootless_engine() {
     let machine = Machine::new();
     assert!(machine.compose_of("stopDev.sh", " Security Options:\n  rootless").starts_with("0 "));
     assert!(machine.compose_of("stopDev.sh", "  security:\n    rootless: true").starts_with("0 "));

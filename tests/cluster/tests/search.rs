@@ -47,7 +47,7 @@ async fn an_index_that_is_made_while_rows_change_and_a_leader_dies_has_every_row
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_search_that_ends_before_its_index_is_made_says_so() {
+async fn search_reports_that_its_index_is_not_built_yet() {
     let cluster = Cluster::start_with(Options::default().groups(1)).await;
     put(&cluster.clients(), 0..2 * ROWS, "old").await;
     let find = Command::find("rows", "old-00001").within(Duration::from_millis(25));
@@ -73,7 +73,7 @@ async fn a_search_that_ends_before_its_index_is_made_says_so() {
 
 /// The cursor of a long row does not hold the whole value.
 #[tokio::test(flavor = "multi_thread")]
-async fn behind_a_long_row_that_changed_comes_the_right_page_or_none() {
+async fn cursor_at_a_changed_long_row_never_returns_a_wrong_page() {
     let cluster = Cluster::start_with(Options::default().groups(2)).await;
     let client = &cluster.node(0).client;
     let long = "x".repeat(5_000);

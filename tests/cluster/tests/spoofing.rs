@@ -135,7 +135,7 @@ async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_calls_itself_the_proxy_is_a_client() {
+async fn client_cannot_impersonate_the_proxy() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let node = cluster.node(0);
@@ -160,7 +160,7 @@ async fn a_client_that_calls_itself_the_proxy_is_a_client() {
 
 /// On the gateway's stream, each request carries its own proxy request name.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_else_opens_the_gateways_stream() {
+async fn clients_cannot_open_the_gateways_stream() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     for base in [cluster.node(0).client.base(), &proxy.base] {

@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 /// Compares the content of the rows with the outcomes that the callers received.
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_through_the_proxy_take_effect_once_and_no_means_no() {
+async fn proxied_calls_apply_once_and_never_if_reported_as_not_applied() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let mut callers = Stock::start(cluster.root(), &proxy.base, &proxy.ca, COLLECTION, CALLERS);

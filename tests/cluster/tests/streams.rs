@@ -55,14 +55,14 @@ async fn outlives_its_nodes(cluster: &Cluster, stream: &Stream) {
 }
 
 #[tokio::test]
-async fn calls_of_a_stream_whose_nodes_are_killed_all_take_effect_once() {
+async fn stream_applies_calls_once_when_nodes_crash() {
     let cluster = Cluster::start().await;
     let bases: Vec<_> = cluster.nodes.iter().map(|node| node.client.base()).collect();
     outlives_its_nodes(&cluster, &open(&bases, &cluster.ca)).await;
 }
 
 #[tokio::test]
-async fn so_do_those_of_one_through_the_proxy() {
+async fn proxied_stream_applies_calls_once_when_nodes_crash() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     outlives_its_nodes(&cluster, &open(&[&proxy.base], &proxy.ca)).await;

@@ -230,7 +230,7 @@ impl Connects {
 
 /// Spreads the rows over the nodes, because a node logs only one rejection per second.
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_are_turned_away_with_a_reason_on_either_side() {
+async fn rejected_handshakes_report_their_reason_on_both_sides() {
     let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let rows = table(&cluster);
@@ -289,7 +289,7 @@ async fn tls_renegotiation_is_rejected() {
 
 /// When a node dies, all its clients move to the others at once, and handshakes are expensive.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crowd_behind_the_proxy_shakes_no_hands_with_nodes() {
+async fn proxy_reuses_node_connections_for_many_clients() {
     let cluster = Cluster::start().await;
     // Each health check opens a connection, so periodic ones would make the count grow with time.
     let proxy = Proxy::for_cluster_with(&cluster, &[], &[("inter 1s", "inter 1h")]).await;
@@ -408,7 +408,7 @@ async fn pose(listener: &TcpListener, pair: &Pair) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_of_another_is_refused_by_its_node_and_by_who_dials() {
+async fn wrong_certificate_is_rejected_by_its_node_and_by_peers() {
     let cluster = Cluster::start().await;
     let (own, stranger) = (TestCa::of(&cluster), TestCa::untrusted(&cluster));
     let [other, node] = [cluster.node(0), cluster.node(4)];

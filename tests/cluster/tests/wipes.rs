@@ -67,7 +67,7 @@ async fn a_wiped_leader_gets_a_new_id_and_replaces_its_old_one_in_every_group() 
 
 /// The old process may only be restarting, because nothing else has taken its address.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namesake_at_another_address_waits_for_the_whole_silence() {
+async fn same_name_at_another_address_joins_only_after_the_full_timeout() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
     let namesake = cluster.prepare_node(0);
     cluster.nodes[namesake].name = cluster.node(2).name.clone();

@@ -24,7 +24,7 @@ async fn wait_queued(client: &Client, rows: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_takes_its_rows_along_and_locks_are_fair() {
+async fn ending_a_lease_deletes_its_rows_and_locks_are_fair() {
     let (cluster, client) = one_node().await;
     let lease = client.lease("c", Duration::from_secs(5)).await.unwrap();
     let version = client.with_lease(lease.id()).put("c", "a", "1").await.unwrap().version;

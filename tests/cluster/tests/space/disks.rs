@@ -67,7 +67,7 @@ async fn write_rows(client: &Client, rows: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_largest_history_gives_way_on_a_full_disk() {
+async fn largest_history_is_trimmed_on_a_full_disk() {
     let (cluster, _disks) = on_small_disks(1).await;
     assert_history_gives_way(&cluster, 400).await;
 }

@@ -31,7 +31,7 @@ pub(super) async fn assert_history_gives_way(cluster: &Cluster, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_largest_history_gives_way_in_a_full_map() {
+async fn largest_history_is_trimmed_in_a_full_map() {
     assert_history_gives_way(&small_map().await, 120).await;
 }
 
