@@ -246,6 +246,7 @@ impl Options {
         check(fits, "value_bytes_max", &format!("must be in 1..={VALUE_BYTES_HARD_MAX}"))?;
         let short = self.request_timeout <= REQUEST_TIMEOUT_MAX;
         check(short, "request_timeout", &format!("must be at most {REQUEST_TIMEOUT_MAX:?}"))?;
+
         for (name, count) in [
             ("requests_max", self.requests_max),
             ("watches_max", self.watches_max),
@@ -255,6 +256,7 @@ impl Options {
         ] {
             check(count > 0, name, "must be at least 1; it cannot be unlimited")?;
         }
+
         for (name, duration) in [
             ("request_timeout", self.request_timeout),
             ("drain_time", self.drain_time),

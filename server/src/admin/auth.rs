@@ -195,6 +195,7 @@ async fn change(
     let mut input =
         AuthInput { name: request.segment(3), method: &head.method, body, secret: None };
     let change = parse(&mut input)?;
+
     let guard = Arc::clone(&request.guard);
     let (call, id) = match &change {
         Change::Enable { hash, .. } => {
@@ -205,6 +206,7 @@ async fn change(
         _ => (as_administrator(&guard, call)?, None),
     };
     change.check().map_err(HttpError::bad_request)?;
+
     let timeout = call.timeout;
     let has_new_secret = input.secret.is_some();
     let service = Arc::clone(&guard.state.service);

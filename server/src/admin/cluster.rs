@@ -195,11 +195,13 @@ async fn change(
     let wait = query.flag("wait")?;
     let body = request.body(body::Kind::Json).await?;
     let change = parse(ChangeInput { name: request.segment(2), query, body })?;
+
     let call = request.guard.authorize(request.call()?, Need::Admin)?;
     let timeout = call.timeout;
     let until = Instant::now() + if wait { timeout } else { Duration::ZERO };
     let service = Arc::clone(&request.state().service);
     let draining = request.state().draining.clone();
+
     let executed = async move {
         let taken = service.administer(call, change.clone(), dry_run).await;
         let response = taken.map_err(|failure| {
@@ -214,6 +216,7 @@ async fn change(
         if dry_run {
             return Ok(Reply::json(&response));
         }
+
         loop {
             let is_last = draining.is_cancelled() || Instant::now() + POLL_INTERVAL > until;
             let (status, left) = progress(full_overview(&*service).ok(), &change, &response);

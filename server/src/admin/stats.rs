@@ -68,6 +68,7 @@ impl Stats {
     pub(super) fn from_state(state: &ServerState) -> Self {
         // A request is counted before its error, so this order never gives more errors.
         let errors = state.failed_row_requests.get();
+
         let mut requests = 0;
         let mut latency_buckets = Vec::new();
         let apis =
@@ -83,6 +84,7 @@ impl Stats {
                 }
             });
         }
+
         let status = state.service.status();
         let storage = status.storage.unwrap_or_default();
         let states = status.groups.iter().filter_map(|group| group.state_bytes);

@@ -92,26 +92,31 @@ impl Principal {
             let valid_until_ms = if is_new { last_new_ms.saturating_add(1) } else { u64::MAX };
             Self { valid_until_ms, ..with(PrincipalKind::Certificate { is_new }, principal, role) }
         };
+
         if let Some(name) = credentials.operator() {
             let since_ms = auth.switch.map_or(now_ms, |switch| switch.since_ms);
             let operator = certificate(since_ms, name, api::auth::ADMIN);
             return Ok(Self { role: Arc::new(Role::admin()), ..operator });
         }
+
         if let Some(hash) = &credentials.token {
             if let Some(user) = auth.users.with_token(hash) {
                 return Ok(with(PrincipalKind::Token, ["user:", &user.name].concat(), &user.role));
             }
+
             let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
             let token = auth.token(hash).ok_or_else(unknown)?;
             if token.has_expired(now_ms) {
                 return Err(unauthorized(TOKEN_EXPIRED, "this token has expired"));
             }
+
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
             let is_due = unused_ms.is_none_or(|ms| ms >= TOKEN_USE_INTERVAL.as_millis());
             let bearer = with(PrincipalKind::Token, ["token:", &token.name].concat(), &token.role);
             let valid_until_ms = token.expires_ms.unwrap_or(u64::MAX);
             return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..bearer });
         }
+
         let client = credentials.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
         Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
             Some((name, binding)) => {

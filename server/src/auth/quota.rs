@@ -166,6 +166,7 @@ impl Quota {
         let bodies = role.as_ref().map_or(&node.options.memory.requests, |role| &role.bodies);
         let responses =
             role.as_ref().map_or(&node.options.memory.responses, |role| &role.responses);
+
         let part = |whole: usize| match usize::try_from(percent) {
             Ok(percent @ ..100) => whole.saturating_mul(percent).div_ceil(100),
             // At 100 percent, the queue's own limit applies.
@@ -182,6 +183,7 @@ impl Quota {
         let memory = |parent: &MemoryBudget, whole: &MemoryBudget| {
             parent.share(part(whole.capacity()).max(2 * node.options.body_bytes_max()))
         };
+
         let rates = limits.iter().filter(|(limit, _)| **limit != Limit::QueuePercent);
         let limiters = rates.map(|(limit, rate)| (*limit, RateLimiter::new(*rate, Instant::now())));
         Self {

@@ -60,6 +60,7 @@ pub(crate) async fn page(
     if pinned.zip(scan.revision).is_some_and(|(pinned, requested)| pinned != requested) {
         return Err(RequestError::BadCursor);
     }
+
     let mut revision = pinned.or(scan.revision);
     let mut rows = Vec::new();
     let deadline = Instant::now() + call.timeout;
@@ -68,6 +69,7 @@ pub(crate) async fn page(
         if listed.is_some_and(|listed| prefix.starts_with(listed)) {
             continue;
         }
+
         let paused = |rows, revision: Option<u64>, inner: &str| {
             let at = revision.map(|revision| format!("-{revision}")).unwrap_or_default();
             Page { rows, cursor: Some(format!("{}{at}.{inner}", hex::encode(prefix))), revision }
@@ -76,11 +78,13 @@ pub(crate) async fn page(
         if limit == 0 {
             return Ok(paused(rows, revision, ""));
         }
+
         let range = Range::Keys(Bounds { prefix: prefix.clone(), ..bounds.clone() });
         let part = Scan { range, limit, cursor: cursor.take(), revision, ..scan.clone() };
         let left = deadline.saturating_duration_since(Instant::now());
         let part = service.scan(call.read_within(left), part).await?;
         revision = part.revision;
+
         if !rows.is_empty() && bytes(&rows) + bytes(&part.rows) > RANGE_BYTES_MAX {
             return Ok(paused(rows, revision, ""));
         }

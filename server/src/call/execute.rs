@@ -80,6 +80,7 @@ impl ServerState {
         let writes = started.running.as_ref().is_some_and(|running| running.write.is_some());
         let time = started.time;
         let applied = if writes { Applied::Unknown } else { Applied::No };
+
         match timeout(time + RESPONSE_GRACE, poll_fn(|cx| started.poll(cx))).await {
             Ok(Some(result)) => result,
             Ok(None) => {

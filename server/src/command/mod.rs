@@ -38,15 +38,18 @@ pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError>
     // If the proxy repeats a request, another node may have applied it already (H4).
     let is_repeat = request.context.caller.repeats(&request.head.headers);
     let ambiguous = |error: HttpError| error.unknown_if(is_repeat);
+
     let bytes = request.body(body::Kind::Json).await.map_err(ambiguous)?;
     let fields = parse::parse(&bytes).map_err(ambiguous)?;
     let verb = Verb::for_action(fields.action.as_deref()).map_err(ambiguous)?;
     request.set_op(verb.op);
+
     let result = async {
         let mut call = request.call()?;
         let consistency = requested_consistency(request.head.uri.query())?;
         let value_bytes_max = request.state().options.value_bytes_max;
         let command = request::check(verb, fields, &bytes, value_bytes_max, consistency)?;
+
         let timeout = call.timeout;
         let guard = Arc::clone(&request.guard);
         let echoed = if verb.writes { bytes.len() } else { 0 };

@@ -64,6 +64,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
     let operation = write.operation();
     let result = &written.result;
     let is_mismatch = matches!(result, WriteResult::Mismatch { .. });
+
     let value: Option<&[u8]> = match result.value() {
         _ if result.version() == 0 => None,
         _ if shown == Shown::Withheld => Some(b""),
@@ -78,6 +79,7 @@ pub(crate) fn written(write: &Write, written: &Written, shown: Shown) -> Result<
         None => absent(collection),
         Some(value) => triple(collection, operation.key(), value.unwrap_or_default().as_bytes())?,
     };
+
     let mut reply = Reply::json(&CommandResponse::new(row)).with_written(written, shown);
     reply = reply.echo(write.lifetime(), result);
     if let Some(Err(_)) = text {

@@ -81,6 +81,7 @@ impl Election for WaitingCall {
             ignore_lease: leader.lease == 0,
             ..Default::default()
         };
+
         let done = txn::txn(&self.take_session(), if_leading(leader, Op::RequestPut(put))).await?;
         if !done.succeeded {
             return Err(failed(NOT_LEADER).into());

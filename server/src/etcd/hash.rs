@@ -26,6 +26,7 @@ pub(super) async fn hash_kv(
     let described = described.await?;
     let current = described.revision.unwrap_or_default();
     let revision = if request.revision > 0 { request.revision.cast_unsigned() } else { current };
+
     let mut hasher = Box::new(Xxh3Default::new());
     let mut unread = Some(KeyRange::default());
     let mut first_read_at = None;
@@ -38,9 +39,11 @@ pub(super) async fn hash_kv(
         let Some(OpResult::Read { rows, more }) = done.results.and_then(|mut all| all.pop()) else {
             return Err(Error::results_lost());
         };
+
         unread = rows.last().filter(|_| more).map(|last| KeyRange::default().after(&last.key));
         rows.into_iter().for_each(|row| add(&mut hasher, &row.into()));
     }
+
     Ok(HashKvResponse {
         header: session.store.header(current),
         hash: (hasher.digest() >> 32) as u32,

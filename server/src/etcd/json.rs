@@ -41,6 +41,7 @@ fn join_base64_lines(json: &[u8]) -> Cow<'_, [u8]> {
     if !json.contains(&b'\\') {
         return json.into();
     }
+
     let mut joined = Vec::with_capacity(json.len());
     let mut rest = json;
     let mut string_start = None;
@@ -54,6 +55,7 @@ fn join_base64_lines(json: &[u8]) -> Cow<'_, [u8]> {
             rest = after;
             continue;
         }
+
         match (byte, string_start) {
             (b'"', None) => string_start = Some(joined.len() + 1),
             (b'"', Some(start)) => {
@@ -67,6 +69,7 @@ fn join_base64_lines(json: &[u8]) -> Cow<'_, [u8]> {
             (b',' | b'{', None) => is_base64 = false,
             _ => {}
         }
+
         let length = if byte == b'\\' { 2 } else { 1 };
         joined.extend(rest.split_off(..length).expect("valid JSON does not end in a backslash"));
     }

@@ -29,12 +29,14 @@ pub(super) async fn grant(
     if ttl_ms > *LEASE_TTL_MS.end() {
         return Err(Error::new(Code::OutOfRange, "etcdserver: too large lease TTL"));
     }
+
     let id = keys::lease(request.id);
     let ttl_ms = ttl_ms.max(*LEASE_TTL_MS.start());
     let granted = session.run(true, |session, call, name| async move {
         session.guard.grant_lease(call, name, Grant { id, ttl_ms, owner: String::new() }).await
     });
     let granted = granted.await?;
+
     Ok(wire::LeaseGrantResponse {
         header: session.store.header(granted.revision),
         id: keys::lease_number(granted.id),
@@ -94,6 +96,7 @@ pub(super) fn keep_alive(
     requests: BoxStream<'static, Result<wire::LeaseKeepAliveRequest, Error>>,
 ) -> Result<BoxStream<'static, Result<wire::LeaseKeepAliveResponse, Error>>, Error> {
     let permit = guard.admit_stream()?;
+
     let draining = store.state.draining.clone();
     let revocation = permit.revocation.clone();
     let ended = async move {
@@ -103,6 +106,7 @@ pub(super) fn keep_alive(
         }
     };
     let ended = ended.shared();
+
     let requests = requests.take_until(ended.clone());
     let supervised = Arc::clone(&store);
     let renewals = requests.map_ok(move |request: wire::LeaseKeepAliveRequest| {
@@ -110,6 +114,7 @@ pub(super) fn keep_alive(
         let store = Arc::clone(&store);
         backoff::retry(backoff::is_limit, move || spawn_renewal(Arc::clone(&store), request.id))
     });
+
     let stopped = stream::once(async move { stream::iter(ended.peek().cloned().map(Err)) });
     let responses = renewals.try_buffered(RENEWALS_MAX).chain(stopped.flatten());
     Ok(leader::supervise(supervised, responses.boxed()))

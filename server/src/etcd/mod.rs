@@ -98,6 +98,7 @@ pub(crate) fn routes(listener: &Arc<Listener>) -> Router<Arc<ServerState>> {
             Exchange { state, listener, context, head, protocol }.handle(endpoint, body)
         })
     };
+
     let mut router = Router::new()
         .route("/health", serve(Protocol::Json, EtcdEndpoint::Probe(Probe::Health)))
         .route("/version", serve(Protocol::Json, EtcdEndpoint::Probe(Probe::Version)));
@@ -107,6 +108,7 @@ pub(crate) fn routes(listener: &Arc<Listener>) -> Router<Arc<ServerState>> {
     for (path, protocol, method) in method::paths() {
         router = router.route(&path, serve(protocol, EtcdEndpoint::Method(method)));
     }
+
     let packages = wire::GRPC_PATHS.map(|prefix| (prefix, Protocol::Grpc));
     let gateways = wire::JSON_PATHS.map(|prefix| (prefix, Protocol::Json));
     for (prefix, protocol) in packages.into_iter().chain(gateways) {
@@ -138,6 +140,7 @@ impl Exchange {
                 };
             }
         };
+
         let state = Arc::clone(&self.state);
         let mut timer = state.etcd_requests.begin();
         let trace = Trace::begin(&state.activity, "etcd");
@@ -158,6 +161,7 @@ impl Exchange {
             }
             Err(error) => Err(error),
         };
+
         state.record(timer, &trace, result.as_ref().map(|_| OK).map_err(Error::cause));
         result.unwrap_or_else(|error| output::error(protocol, &error))
     }
@@ -194,15 +198,18 @@ impl Exchange {
         if wire::is_endless(self.head.uri.path()) && self.context.is_relayed {
             return Err(relayed::no_streams().into());
         }
+
         let state = &self.state;
         let store = Store::for_exchange(&self)?;
         trace.describe(NO_OP, &store.name, Keys::Unknown);
         leader::check(&store)?;
+
         let need = method.need();
         let context = &self.context;
         let guard =
             Guard::admit(state, context, store.credentials(), store.has_own_id(), need, trace)
                 .await?;
+
         let supervision = guard.supervision(need);
         let serving = pin!(self.serve(method, store, guard, body));
         if method == Method::Authenticate {
@@ -224,6 +231,7 @@ impl Exchange {
         let mut inbox = EtcdInbox::new(body, method, protocol, guard.body_budget(), &state.options);
         inbox.accept_encoding(&self.head.headers, guard.body_budget());
         let outlet = guard.outlet();
+
         let output = match method {
             Method::Watch => Output::Watch(watch::serve(store, &guard, inbox, &self.head.headers)?),
             // JSON sends each response as a chunk, and tonic would join them.
@@ -250,6 +258,7 @@ impl Exchange {
                 self.unary(method, Session::new(store, guard, reservation), request).await?
             }
         };
+
         output.respond(method, protocol, &outlet).await
     }
 

@@ -86,6 +86,7 @@ impl Output {
             let reservation = outlet.account.settle(bytes.len(), method.writes())?;
             Ok::<_, HttpError>(Bytes::from_owner(Reserved { bytes, reservation }))
         };
+
         Ok(match (self, protocol) {
             (Self::Message(framed), Protocol::Grpc) => response::whole(reserve(framed)?),
             (Self::Message(framed), Protocol::Json) => {

@@ -187,6 +187,7 @@ impl Pages {
         if self.has_ended() {
             return Ok(None);
         }
+
         // One key beyond the limit shows that there are more.
         let read = self.selection.read(self.wanted.saturating_add(1), RANGE_ROWS_MAX);
         // Counting in the same transaction saves a read round. A list's later pages have a
@@ -196,6 +197,7 @@ impl Pages {
             .then(|| TxnOp::Select(RangeRead { limit: 0, ..read.clone() }));
         let then = [TxnOp::Read(read)].into_iter().chain(count).collect();
         let done = self.session.continue_txn(Txn { then, ..Txn::default() }, self.current).await?;
+
         let mut results = done.results.into_iter().flatten();
         let Some(OpResult::Read { rows, more }) = results.next() else {
             return Err(Error::results_lost());
@@ -203,6 +205,8 @@ impl Pages {
         if let Some(OpResult::Selected { count, .. }) = results.next() {
             self.count = Some(count);
         }
+
+        // Later pages read at the revision of the first, so the range is one snapshot.
         self.current.get_or_insert(done.revision);
         self.selection.revision.get_or_insert(done.revision);
         if let Some(last) = rows.last().filter(|_| more) {
@@ -210,6 +214,7 @@ impl Pages {
         }
         self.seen += rows.len() as u64;
         self.is_exhausted = !more;
+
         let pairs = rows.into_iter().map(KeyValue::from);
         let mut page: Vec<_> = pairs.filter(|pair| self.selection.passes(pair)).collect();
         self.more = page.len() > self.wanted;
@@ -252,10 +257,12 @@ impl Pages {
         let mut buffered_bytes = 0;
         let mut rest = self.clone();
         let mut rest_bytes = 0;
+
         while let Some(page) = self.next().await? {
             if buffered_bytes + rest_bytes == 0 && self.has_ended() {
                 return Ok(Keys::Page(page));
             }
+
             let length = rows::encoded_len(&page);
             let budget = self.session.guard.response_budget();
             let mut reservation = Reservation::default();
@@ -272,6 +279,7 @@ impl Pages {
                 rest_bytes += length;
             }
         }
+
         // `rest` may be from before the first page, which chose the revision.
         rest.current = self.current;
         rest.selection.revision = self.selection.revision;

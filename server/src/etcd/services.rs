@@ -86,6 +86,7 @@ impl EtcdCall {
         let request = http::Request::post(method.grpc_path())
             .body(Body::new(StreamBody::new(frames)))
             .expect("the path of a method is a valid URI");
+
         let responding = match method {
             Method::DeleteRange | Method::Compact => {
                 KvServer::new(self).max_decoding_message_size(usize::MAX).call(request)
@@ -123,6 +124,7 @@ impl EtcdCall {
                 unreachable!("the exchange serves these")
             }
         };
+
         let Ok(mut response) = responding.await;
         match response.extensions_mut().remove::<Status>() {
             Some(failure) if method.op() == "lock" => Err(election::recode(failure.into())),

@@ -53,10 +53,12 @@ impl Store {
         let headers = &head.headers;
         let name = Self::name(exchange)?.into_owned();
         bounds::collection(&name, "Rdb-Collection")?;
+
         let mut call = state.call(caller, headers)?;
         if *protocol == Protocol::Grpc {
             call.timeout = header::grpc_timeout(headers, call.timeout)?;
         }
+
         let state = Arc::clone(state);
         let credentials = Credentials::from_etcd_headers(caller, headers);
         let has_own_id = headers.contains_key(header::IDEMPOTENCY_KEY);
@@ -206,6 +208,7 @@ impl Session {
             options.etcd_total_ops_max(),
         )?;
         let transaction = transaction.with_consistency(self.consistency()).continuing(revision);
+
         self.run(writes, |session, call, name| async move {
             if writes {
                 return session.guard.txn(call, transaction).await;

@@ -131,6 +131,7 @@ fn to_put(request: wire::PutRequest) -> Result<TxnOp, Error> {
     if let Some((_, text)) = checks.into_iter().find(|(fails, _)| *fails) {
         return Err(Error::invalid(text));
     }
+
     Ok(TxnOp::Write {
         operation: Operation::Put { key, value, condition: Condition::Always },
         lifetime: keys::lease(lease).map_or(Lifetime::Forever, Lifetime::Lease),
@@ -146,12 +147,14 @@ fn to_compare(compare: wire::Compare) -> Result<Compare, Error> {
     else {
         return Err(Error::invalid("a compare has an unknown result or target"));
     };
+
     let relation = match result {
         CompareResult::Equal => Relation::Equal,
         CompareResult::NotEqual => Relation::NotEqual,
         CompareResult::Less => Relation::Less,
         CompareResult::Greater => Relation::Greater,
     };
+
     // A row's numbers are never negative, so such a compare always or never holds.
     let number = |operand: fn(u64) -> Operand, number: i64| match u64::try_from(number) {
         Ok(number) => (relation, operand(number)),
@@ -220,6 +223,7 @@ impl Revisions {
         }
         let revision = self.current.cast_signed();
         let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+
         Ok(match (op, result) {
             (Some(Request::RequestRange(range)), OpResult::Selected { rows, count }) => {
                 let response = selected(&Selection::new(range)?, rows, count);

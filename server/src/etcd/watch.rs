@@ -110,6 +110,7 @@ pub(super) fn serve(
         handling: None,
         deadline: (timeout < Duration::MAX).then(|| Box::pin(sleep(timeout))),
     };
+
     let responses = stream::try_unfold(Box::new(watches), move |mut watches| async move {
         match watches.next().await {
             Ok(response) => Ok(Some((response, watches))),
@@ -138,6 +139,7 @@ impl Watches {
                 self.send(NO_WATCH, revision, WatchResponse::default());
                 continue;
             }
+
             if self.burst > 0
                 && let Poll::Ready(Some((next, feed))) =
                     poll_fn(|cx| Poll::Ready(self.feeds.poll_next_unpin(cx))).await
@@ -146,6 +148,7 @@ impl Watches {
                 self.receive(next, feed)?;
                 continue;
             }
+
             self.burst = BURST_MESSAGES;
             let hold_until = self.progress.hold_until();
             // A response to a request has the current revision, which would spoil the round.

@@ -108,6 +108,7 @@ impl Intake {
             // Only padding can have arrived, such as the line break after a JSON message.
             drop(self.take());
         }
+
         let data = match Pin::new(&mut self.body).poll_frame(cx) {
             Poll::Ready(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
             Poll::Ready(Some(Err(_))) => return Poll::Ready(Err(Unread::Interrupted)),
@@ -119,6 +120,7 @@ impl Intake {
                 return due.as_mut().poll(cx).map(|()| Err(Unread::Slow(self.timeout)));
             }
         };
+
         let bytes = BODY_COPIES * (self.buffer.len() + data.len());
         if !self.budget.cover(&mut self.reservation, bytes, Priority::Urgent) {
             return Poll::Ready(Err(Unread::Busy));

@@ -74,6 +74,7 @@ impl GrpcEndpoint {
         let headers = request.headers();
         // Another node may have applied it already (H4).
         let is_repeat = context.caller.repeats(headers);
+
         // Only a limit is retryable. The other rejections are for browsers, and are not gRPC.
         if let Err(error) = context.check()
             && !error.retryable
@@ -81,6 +82,7 @@ impl GrpcEndpoint {
             let error = error.unknown_if(is_repeat && !request.method().is_safe());
             return error.reply(Format::for_request(request.uri().path(), headers)).into_response();
         }
+
         let trace = Trace::begin(&state.activity, "grpc");
         let guard = match self.admit(&state, &context, headers, &trace).await {
             Ok(guard) => guard,
@@ -89,10 +91,12 @@ impl GrpcEndpoint {
                 return status::from_error(&error.unknown_if(is_repeat)).into_http();
             }
         };
+
         let account = guard.account().clone();
         let supervision = guard.supervision(self.need);
         let mut responding = self.start(guard, &context, request);
         let result = supervision.run(true, responding.as_mut()).await;
+
         let result = result.unwrap_or_else(|error| Err(status::from_error(&error)));
         let mut response = result.unwrap_or_else(Status::into_http);
         status::complete(response.headers_mut(), is_repeat);
@@ -120,15 +124,18 @@ impl GrpcEndpoint {
         if let Err(status) = inbox::check_encoding(&head.headers) {
             return Box::pin(async { Err(status) });
         }
+
         let options = &guard.state.options;
         let metadata = context.caller.outside_id(&head.headers).and_then(|request_id| {
             let timeout = header::grpc_timeout(&head.headers, options.request_timeout)?;
             Ok(Call { request_id, ..Call::within(timeout) })
         });
+
         // A conditional write has two values.
         let bytes_max = self.bytes_max.unwrap_or(2 * options.value_bytes_max + BODY_BYTES_FRAME);
         let intake = Intake::new(body, guard.body_budget(), options.timeouts.body);
         let inbox = Inbox::new(intake, bytes_max, self.wanted);
+
         let call = GrpcCall {
             guard: Arc::new(guard),
             metadata,

@@ -91,10 +91,12 @@ impl GrpcCall {
         let state = &self.guard.state;
         let mut timer = state.grpc_requests.begin();
         timer.set_op(op);
+
         let started = self.metadata.clone().and_then(|call| {
             let guard = Arc::clone(&self.guard);
             state.start(guard.pool, call.timeout, writes, self.inbox.take(), execute(guard, call))
         });
+
         async move {
             let result = state.wait(started).await;
             // If the proxy repeats a write, another node may have applied it already (H4).
@@ -104,6 +106,7 @@ impl GrpcCall {
                 &self.guard.trace,
                 result.as_ref().map(|(message, _)| code(message)),
             );
+
             let (message, route) = result.map_err(|error| status::from_error(&error))?;
             let mut response = Response::new(message);
             if let Some(route) = route {

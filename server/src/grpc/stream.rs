@@ -115,6 +115,7 @@ pub(super) fn open(
         return Err(HttpError::busy(text));
     };
     let share = guard.stream().inspect_err(|error| state.count(error))?;
+
     let client = client(headers)?;
     let timeout = header::grpc_timeout(headers, state.options.request_timeout)?;
     let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
@@ -123,6 +124,7 @@ pub(super) fn open(
     let body_budget = guard.body_budget().clone();
     let stream =
         RequestStream { state, credentials, client, timeout, opened_ms, body_budget, outbox };
+
     let inbox = request.into_body();
     guard.state.calls.spawn(Flow::current().schedule(async move {
         stream.run(inbox).await;
@@ -138,6 +140,7 @@ impl RequestStream {
         let greeting = kv::StreamAnswers { answers: Vec::new(), now_ms: self.opened_ms };
         let mut end = None;
         let mut reads = self.outbox.send(Ok(whole(framed(&greeting)))).await.is_ok();
+
         let revocation = self.state.revocations.subscribe(&self.credentials);
         let mut revoked = Box::pin(revocation.after(REVOKED_GRACE));
         let mut open = FuturesUnordered::new();
@@ -186,6 +189,7 @@ impl RequestStream {
                 else => break,
             }
         }
+
         if let Some(status) = end {
             let _gone = self.outbox.send(Err(status)).await;
         }
@@ -205,12 +209,14 @@ impl RequestStream {
         let mut held = Held { message, _results: Reservation::default() };
         let request_id = stream_id(self.client.as_deref(), &request);
         let call = Call { request_id, ..Call::within(self.timeout) };
+
         // A request that is older than this stream was first sent on another one, where it may have
         // been authorized and applied (H4).
         let is_repeat = request_id.is_some() && request.sent_at_ms < self.opened_ms;
         let ambiguous = |error: HttpError| {
             if is_repeat && AUTH_ERRORS.contains(&error.code) { error.unknown() } else { error }
         };
+
         let result = match request.action.map(|action| streamed(action, &self.state.options)) {
             Some(Either::Left(write)) => self
                 .execute(call, write, &mut held)
@@ -222,6 +228,7 @@ impl RequestStream {
             }
             None => Err(HttpError::bad_request("the request has no action: give one")),
         };
+
         let result = result.unwrap_or_else(|error| StreamResult::Refused(status::message(error)));
         (kv::StreamAnswer { sequence: request.sequence, result: Some(result) }, held)
     }
@@ -236,6 +243,7 @@ impl RequestStream {
         let mut timer = state.grpc_requests.begin();
         timer.set_op(op);
         let trace = Trace::begin(&state.activity, "grpc");
+
         let result = async {
             let guard = Guard::new(&self.state, self.credentials.clone(), true, Need::Any, &trace)?;
             let _permit = state.permit(guard.pool)?;
@@ -247,6 +255,7 @@ impl RequestStream {
             Ok(response)
         };
         let result = result.await;
+
         state.record(timer, &trace, result.as_ref().map(A::code));
         result
     }

@@ -92,6 +92,7 @@ fn op(message: kv::TxnOp) -> Result<TxnOp, HttpError> {
                     delete or txn";
         return Err(HttpError::bad_request(text));
     };
+
     Ok(match op {
         Op::Get(get) => {
             bounds::row_key(&get.key, "key")?;

@@ -122,6 +122,7 @@ impl Drop for Withdrawal {
         let Some(permit) = self.permit.take() else { return };
         // Without a runtime, the process is ending.
         let Ok(runtime) = Handle::try_current() else { return };
+
         let state = Arc::clone(&self.state);
         let ticket = self.ticket.clone();
         // This needs no permission, because the waiter may have ended with its credentials.

@@ -41,6 +41,7 @@ impl Guard {
                 self.sign(call, &principal)
             };
         }
+
         let bytes = write.operation().size();
         let _permit = self.allowance.take(|quota| &quota.writes, bytes)?;
         self.spend_on_request(bytes);
@@ -98,6 +99,7 @@ impl Guard {
         if let Some(principal) = self.principal(get.consistency)? {
             principal.may(Permission::Read, &get.collection, by_key.then_some(&get.key))?;
         }
+
         let size = |found: &Found| found.row.as_ref().map_or(0, Row::memory_bytes);
         let found =
             self.metered(call, |call| self.state.service.get(call, get.clone()), size).await?;

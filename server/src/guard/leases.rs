@@ -65,11 +65,13 @@ impl Guard {
         let _timer = self.trace.call("lease", &collection, Keys::Unknown);
         let check = |principal: &Principal| principal.may_write_some(&collection);
         let call = self.checked_with_leases(call, &collection, [id].into(), check).await?;
+
         let service = &self.state.service;
         let principal = match self.principal(Consistency::Linearizable)? {
             Some(principal) if !principal.role.allows(Write, &collection, b"") => principal,
             _ => return service.revoke_lease(call, collection, id).await.map_err(write_error),
         };
+
         let scope =
             Scope { prefixes: range::cut(principal.role.prefixes(Write, &collection), b"") };
         match service.revoke_lease_within(call, collection, id, scope).await {
@@ -213,6 +215,7 @@ impl Guard {
         limit: usize,
     ) -> Result<LockPage, HttpError> {
         let _timer = self.trace.call("lock", &collection, Keys::range(&names));
+
         let call = self.charged(call);
         let mut readable = vec![Bytes::new()];
         if let Some(principal) = self.principal(Consistency::Linearizable)? {
@@ -221,10 +224,12 @@ impl Guard {
                 return Err(principal.lacks(Read, &format!("collection {collection:?}")));
             }
         }
+
         let _permit = self.allowance.take(|quota| &quota.scans, 1)?;
         let filter = LockFilter { names, readable, limit: limit.try_into().unwrap_or(u32::MAX) };
         let read = |call| self.state.service.list_locks(call, collection.clone(), filter.clone());
         let page = self.metered(call, read, LockPage::memory_bytes).await?;
+
         let keys = page.locks.iter().map(|lock| lock.holder.key.len() + range::bytes(&lock.queue));
         self.trace.add_rows(page.locks.len() as u64);
         self.spend_on_response(keys.sum());
@@ -249,6 +254,7 @@ impl Guard {
             return check(&principal).map(|()| self.sign(call, &principal));
         }
         check(&principal)?;
+
         let deadline = Instant::now() + call.timeout;
         let mut found = Vec::new();
         let left = || deadline.saturating_duration_since(Instant::now());
@@ -273,6 +279,7 @@ impl Guard {
                 Err(failure) => return Err(read_error(failure)),
             }
         }
+
         // The auth store may have changed during the reads (Z2).
         self.checked(Call { timeout: left(), ..call }, |principal| {
             check(principal)?;

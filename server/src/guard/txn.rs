@@ -62,6 +62,7 @@ fn may_run(principal: &Principal, collection: &str, txn: &Txn) -> Result<(), Htt
     principal.may_see(collection)?;
     txn.all_compares()
         .try_for_each(|compare| principal.may_range(Read, collection, &compare.range))?;
+
     for op in txn.all_ops() {
         match op {
             TxnOp::Read(read) | TxnOp::Select(read) => {

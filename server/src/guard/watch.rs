@@ -77,6 +77,7 @@ impl Guard {
         mut request: WatchRequest,
     ) -> Result<Guarded<WatchMessage>, HttpError> {
         let _timer = self.trace.call("watch", &request.collection, Keys::range(&request.range));
+
         let subscription = self.subscribe(&request.collection, request.range.clone())?;
         let principal = self.principal(Consistency::Linearizable)?;
         request.may_enable_history = !self.is_read_only
@@ -84,6 +85,7 @@ impl Guard {
                 principal.role.allows(Permission::Admin, &request.collection, b"")
             });
         let call = self.checked(call, |_| Ok(()))?;
+
         let previous = request.previous;
         let opening = self.account().scope(self.state.service.watch(call, request));
         let messages = opening.await.map_err(read_error)?;
@@ -168,6 +170,7 @@ impl Subscription {
         let mut revoked =
             Box::pin(self.state.revocations.subscribe(&self.identity.credentials).wait());
         let mut open = Some((self, messages));
+
         let guarded = stream::poll_fn(move |cx| {
             let Some((this, messages)) = &mut open else { return Poll::Ready(None) };
             let next = match draining.poll_unpin(cx) {

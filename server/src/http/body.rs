@@ -42,6 +42,7 @@ pub(crate) async fn receive(
     };
     // Parsing JSON makes another copy.
     let copies = BODY_COPIES + usize::from(!matches!(kind, Kind::Value));
+
     let too_long = || {
         let text = format!("at most {bytes_max} bytes, enough for a value of {value} bytes");
         HttpError::too_large(&format!("request body too large: {text}"), bytes_max)
@@ -49,6 +50,7 @@ pub(crate) async fn receive(
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long());
     }
+
     let mut reservation = Reservation::default();
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
@@ -60,6 +62,7 @@ pub(crate) async fn receive(
             let Some(data) = frame.into_data().ok().filter(|data| !data.is_empty()) else {
                 continue;
             };
+
             let length = first.len() + all.len() + data.len();
             if length > bytes_max {
                 return Err(too_long());
@@ -67,6 +70,7 @@ pub(crate) async fn receive(
             if !budget.cover(&mut reservation, copies * length, Priority::Urgent) {
                 return Err(HttpError::too_many_large_requests());
             }
+
             if first.is_empty() && all.is_empty() {
                 first = data;
                 continue;
@@ -79,6 +83,7 @@ pub(crate) async fn receive(
         // Most bodies are one piece, which needs no copy.
         Ok((if all.is_empty() { first } else { all.freeze() }, reservation))
     };
+
     timeout(time, collect).await.unwrap_or_else(|_| {
         let text = format!("the request body did not arrive within {time:?}");
         let error = HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);

@@ -77,6 +77,7 @@ where
         // The requests that have no response yet. The lock is held for a look-up only.
         let running = Arc::new(Mutex::new(HashMap::<u64, AbortHandle>::new()));
         let flow = Flow::current();
+
         tokio::spawn(async move {
             while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
                 // If the stream was interrupted, the gateway no longer waits for responses either.
@@ -85,15 +86,18 @@ where
                     running.lock().get(&request.cancel).inspect(|handler| handler.abort());
                     continue;
                 }
+
                 let number = request.number;
                 let outbox = outbox.clone();
                 let Some(request) = unpacked(request) else {
                     let _gone = outbox.send(Ok(not_http(number))).await;
                     continue;
                 };
+
                 let handler = handler.clone();
                 let running = Arc::clone(&running);
                 let (abort, registration) = AbortHandle::new_pair();
+                // Inserted before the task starts, because the task removes the entry.
                 running.lock().insert(number, abort);
                 tokio::spawn(flow.sibling().schedule(async move {
                     let response = Abortable::new(handler(request), registration).await;
@@ -105,6 +109,7 @@ where
                 }));
             }
         });
+
         let mut response = Response::new(ReceiverStream::new(responses));
         response.metadata_mut().as_mut().insert(TAKES_CALLS, HeaderValue::from_static("true"));
         Ok(response)
@@ -150,6 +155,7 @@ where
         Answer { number, status, headers: headers::written(&head.headers), ..<_>::default() };
     let mut data = Bytes::new();
     let mut has_ended = false;
+
     loop {
         if data.is_empty() {
             let Ok(frame) = body.frame().await.transpose() else {
@@ -166,6 +172,7 @@ where
                 None => {}
             }
         }
+
         piece.body = data.split_to(data.len().min(PIECE_BYTES_MAX));
         piece.more = !has_ended || !data.is_empty();
         let more = piece.more;

@@ -110,6 +110,7 @@ impl ListenerContext {
         // fails only if the socket is already closed.
         let _gone = socket.set_nodelay(true);
         let _gone = SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE);
+
         let activity = Activity::open(Instant::now());
         let time = self.routes.state.options.timeouts.handshake;
         let opened = tokio::select! {
@@ -119,6 +120,8 @@ impl ListenerContext {
                 opened.unwrap_or_else(|elapsed| Err(elapsed.into()))
             }
         };
+
+        // The proxy may exceed the limit, and only the handshake shows whether this is the proxy.
         if let Some(reason) = slot.exceeded() {
             if !opened.as_ref().is_ok_and(|(_, caller)| caller.is_proxy) {
                 return self.refused(remote, reason);
@@ -126,6 +129,7 @@ impl ListenerContext {
             self.routes.state.counters.accepted.add();
             slot = slot.for_proxy();
         }
+
         match opened {
             Ok((stream, caller)) => {
                 let serving =
@@ -164,9 +168,11 @@ impl ListenerContext {
             let _gone = plain::reject(socket).await;
             return Err(io::Error::other(PLAIN_HTTP));
         }
+
         let config = tls.get();
         let acceptor = TlsAcceptor::from(Arc::clone(&config.server));
         let stream = acceptor.accept(watched(socket, activity)).await?;
+
         let session = stream.get_ref().1;
         let mut caller = Caller::new(remote.ip(), config.identify(session));
         caller.tls = caller.is_proxy.then(|| Arc::clone(tls));
@@ -206,6 +212,7 @@ impl ListenerContext {
         let router = self.routes.for_connection(caller);
         // Cloning the token itself would take a lock for each request.
         let cut = Arc::new(cut);
+
         let service = service_fn(|mut request: Request<Incoming>| {
             let http2 = request.version() == Version::HTTP_2;
             let is_endless = is_endless(request.method(), request.uri());
@@ -215,6 +222,7 @@ impl ListenerContext {
             if sheds && http2 {
                 shed.notify_one();
             }
+
             let mut busy = activity.begin(now, http2);
             if is_endless {
                 busy.set_endless();
@@ -223,6 +231,7 @@ impl ListenerContext {
                 return future::err(io::Error::other("too many unread errors")).right_future();
             };
             busy.permits = permits;
+
             let (request, arrival) = linger::watch(request, busy);
             let cut = Arc::clone(&cut);
             let responding =
@@ -240,6 +249,7 @@ impl ListenerContext {
                 });
             responding.map_err(io::Error::other).left_future()
         });
+
         activity.ready(Instant::now());
         let http = http(executor);
         let connection = pin!(http.serve_connection(TokioIo::new(stream), service));

@@ -144,6 +144,7 @@ impl Server {
         if is_etcd && is_exposed && tls.is_none() {
             self.state.plaintext.record_port(port);
         }
+
         let routes = Routes::new(
             &self.state,
             Listener { port, is_tls: tls.is_some(), is_exposed, etcd_store },
@@ -158,6 +159,7 @@ impl Server {
             cut: CancellationToken::new(),
         });
         self.state.is_exposed.fetch_or(is_exposed, Ordering::Relaxed);
+
         let _cut_when_dropped = context.cut.clone().drop_guard();
         let connections = TaskTracker::new();
         let stop = async {
@@ -172,6 +174,7 @@ impl Server {
             () = self.state.revocations.run(&*self.state.service), if !is_etcd => {}
             () = self.accept(&listener, &context, &connections) => {}
         }
+
         drop(listener);
         self.drain(&context, &connections).await
     }
@@ -235,6 +238,7 @@ impl Server {
     async fn drain(&self, context: &ListenerContext, connections: &TaskTracker) -> Drained {
         context.drain.cancel();
         connections.close();
+
         let calls = &self.state.calls;
         let finished = async {
             connections.wait().await;
@@ -245,6 +249,7 @@ impl Server {
         if timeout(self.state.options.drain_time, finished).await.is_ok() {
             return Drained { cut: 0, abandoned: 0 };
         }
+
         let drained = Drained { cut: connections.len(), abandoned: calls.len() };
         self.state.counters.cut_drain.add_many(drained.cut as u64);
         info!(cut = drained.cut, abandoned = drained.abandoned, "drain timed out; aborting");

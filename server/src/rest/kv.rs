@@ -60,14 +60,17 @@ pub(crate) async fn list(mut request: Request<'_>) -> Result<Reply, HttpError> {
     if Query::has(request.head.uri.query(), "key") {
         return get(request).await;
     }
+
     let collection = request.collection()?;
     let call = request.call()?;
     let listing = list::parse(collection, &mut request)?;
     let preconditions = Preconditions::from_headers(&request.head.headers)?;
+
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let listed = async move { listing.run(&guard, call).await };
     let page = request.execute(timeout, false, listed).await?;
+
     let reply = match preconditions.hold_for_untagged() {
         (false, _) => failed(),
         (_, false) => Reply::bare(StatusCode::NOT_MODIFIED),
@@ -111,6 +114,7 @@ async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), H
         _ => &["key"],
     };
     let query = Query::parse(head.uri.query(), known)?;
+
     let op = match (&head.method, query.text("op")?) {
         (&Method::PUT, _) => "put",
         (&Method::DELETE, _) => "delete",
@@ -121,9 +125,11 @@ async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), H
         }
     };
     request.set_op(op);
+
     let key = row_key(request.rest_of_path(), &query)?;
     let by = query.signed("by")?;
     let lifetime = query.lifetime()?;
+
     let condition = Preconditions::from_headers(&head.headers)?.condition();
     if head.method == Method::POST && condition != Condition::Always {
         let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
@@ -135,6 +141,7 @@ async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), H
     if head.headers.contains_key(CONTENT_RANGE) {
         return Err(HttpError::bad_request("partial writes are not supported: omit Content-Range"));
     }
+
     let value = request.body(body::Kind::Value).await?;
     let operation = match op {
         "put" => Operation::Put { key, value, condition },
@@ -173,6 +180,7 @@ async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpErr
     let lifetime = write.lifetime();
     let creates = operation.condition() == Some(&Condition::Absent);
     let computes = matches!(operation, Operation::Append { .. } | Operation::Increment { .. });
+
     let (written, shown) = guard.write(call, write).await?;
     let version = written.result.version();
     let reply = match &written.result {
@@ -185,6 +193,7 @@ async fn write(guard: &Guard, call: Call, write: Write) -> Result<Reply, HttpErr
             tagged(Reply::bare(StatusCode::NO_CONTENT), version)
         }
     };
+
     let reply = reply.echo(lifetime, &written.result);
     Ok(if computes {
         reply.with_written(&written, shown)

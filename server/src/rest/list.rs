@@ -99,12 +99,14 @@ pub(super) fn parse(collection: String, request: &mut Request<'_>) -> Result<Lis
     };
     let text = |name| query.text(name).map(|text| text.filter(|text| !text.is_empty()));
     let number = |name| if text(name)?.is_some() { query.number(name) } else { Ok(None) };
+
     let end = Some(key("end")?).filter(|end| !end.is_empty());
     let keys = Bounds { start: key("start")?, end, prefix: key("prefix")? };
     let revision = number("revision")?;
     let consistency = query.consistency()?;
     let delimiter = query.bytes("delimiter").unwrap_or_default();
     let projection = bounds::projection(&keys.prefix, delimiter, query.flag("keys_only")?)?;
+
     if query.flag("count")? {
         request.set_op("count");
         if text("limit")?.or(text("cursor")?).or(text("format")?).is_some() {
@@ -118,6 +120,7 @@ pub(super) fn parse(collection: String, request: &mut Request<'_>) -> Result<Lis
         let range = (&keys).into();
         return Ok(Listing::Count(Count { collection, range, revision, consistency }));
     }
+
     let limit = bounds::rows(number("limit")?, "limit")?;
     let range = Range::Keys(keys);
     let cursor = text("cursor")?.map(str::to_owned);
@@ -129,6 +132,7 @@ pub(super) fn parse(collection: String, request: &mut Request<'_>) -> Result<Lis
         Some("ndjson" | "jsonl") => PageFormat::Lines,
         Some(_) => return Err(HttpError::bad_request("format is unknown: give json or ndjson")),
     };
+
     let scan = Scan { collection, range, projection, limit, cursor, revision, consistency };
     Ok(Listing::Page(scan, format))
 }

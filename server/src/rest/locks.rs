@@ -163,10 +163,12 @@ pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
         }
     };
     let wait = query.flag("wait")?;
+
     if header::is_encoded(&request.head.headers) {
         return Err(HttpError::encoded());
     }
     let value = request.body(Kind::Value).await?;
+
     let locked = request.run(|guard, call| async move {
         let LockState { lease, ttl_ms, key, token, replay } =
             guard.lock(call, LockRequest { lock, lease, value, wait }).await?;
@@ -205,6 +207,7 @@ pub(crate) async fn holder(request: Request<'_>) -> Result<Reply, HttpError> {
         });
         return observed.await;
     }
+
     if query.bytes("format").is_some() {
         return Err(HttpError::bad_request("format needs watch=true: leave it out"));
     }

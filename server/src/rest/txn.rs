@@ -87,6 +87,7 @@ pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let (txn, shapes) = parse::parse(&request.body(Kind::Json).await?)?;
     let value_bytes_max = request.guard.state.options.value_bytes_max;
     let transaction = bounds::transaction(collection, txn, value_bytes_max)?;
+
     let writes = !transaction.txn().is_read_only();
     let ran = request.run_as(writes, |guard, call| async move {
         let done = guard.txn(call, transaction).await?;

@@ -86,10 +86,12 @@ pub(crate) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
         Some(id) => Some(String::from_utf8_lossy(id.as_bytes()).into_owned()),
         None => query.text("cursor")?.filter(|cursor| !cursor.is_empty()).map(str::to_owned),
     };
+
     let range = range.unwrap_or_default();
     let previous = query.flag("previous")?;
     let watch = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
     let extras = Extras { previous, times: query.flag("times")? };
+
     let opening = Opening::new(&request, &query)?;
     let opened = request.run(|guard, call| async move {
         let messages = guard.watch(call, watch).await?;
@@ -117,6 +119,7 @@ fn event(change: &Event, extras: Extras) -> Segments {
     let Event { kind, row, previous, .. } = change;
     let previous = previous.as_ref().filter(|_| extras.previous);
     let time_ms = Some(change.time_ms).filter(|time_ms| extras.times && *time_ms > 0);
+
     let mut values = Vec::new();
     let mut json_row = |row| {
         if change.bytes() <= SEGMENT_BYTES {
@@ -126,6 +129,7 @@ fn event(change: &Event, extras: Extras) -> Segments {
         values.push(value);
         json
     };
+
     let event = match kind {
         EventKind::Put => {
             WatchEvent::Put { row: json_row(row), previous: previous.map(json_row), time_ms }

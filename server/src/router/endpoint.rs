@@ -85,14 +85,17 @@ impl Endpoint {
         let (head, body) = request.into_parts();
         // Another node may have applied it already (H4).
         let is_repeat = context.caller.repeats(&head.headers) && !head.method.is_safe();
+
         let api = if self.api == Api::Command { "command" } else { "rest" };
         let trace = Trace::begin(&state.activity, api);
+        // Admission comes before the body is read, which takes memory from the principal's share.
         let admitted = self.admit(&state, &context, &head, &trace).await;
         let mut timer = match self.api {
             Api::Command => Some(state.requests.begin()),
             Api::Rows | Api::Rest(_) => Some(state.rest_requests.begin()),
             Api::Node => None,
         };
+
         let mut supervision = Supervision::None;
         let result = match admitted {
             Ok((guard, protected)) => {
@@ -101,6 +104,7 @@ impl Endpoint {
                 if let Api::Rest(op) = self.api {
                     request.set_op(op);
                 }
+
                 // Only the handler of `/command` knows whether its request writes.
                 let may_have_run = is_repeat && self.api != Api::Command;
                 let mut handler = protected.handler.call(request);
@@ -110,6 +114,7 @@ impl Endpoint {
             }
             Err(error) => Err(error.unknown_if(is_repeat)),
         };
+
         let result = result.map_err(|error| json::blame_encoding(error, &head.headers));
         match (timer, &result) {
             (Some(timer), _) => {
@@ -118,6 +123,7 @@ impl Endpoint {
             (None, Err(error)) => state.count(error),
             (None, Ok(_)) => {}
         }
+
         supervision
             .attach(result.unwrap_or_else(|error| self.render(&error, &head)).into_response())
     }

@@ -121,6 +121,7 @@ impl Future for ResponseFuture {
         if self.is_head {
             drop(std::mem::take(response.body_mut()));
         }
+
         let headers = response.headers_mut();
         let origin = std::mem::replace(&mut self.origin, Origin::Same);
         origin.annotate(headers, &self.layer.state.options.allowed_origins);

@@ -130,6 +130,7 @@ impl Handler {
         let reject = |reason: &str| {
             Ok(Handled { current, action: Action::Reject { reason: reason.to_owned() } })
         };
+
         let range = match watcher::range(&request) {
             _ if request.start_revision < 0 => return reject(COMPACTED),
             _ if self.is_duplicate => {
@@ -138,11 +139,13 @@ impl Handler {
             Some(range) => range,
             None => return reject("mvcc: watcher range is empty"),
         };
+
         let state = &self.store.state;
         let interval = state.options.etcd_progress_interval;
         let permit = state.admit_watch(session.guard.pool)?;
         let watcher =
             Watcher::new(&request, current, interval, permit, self.store.meters.as_deref());
+
         let is_checked = has_start || watcher.position() == current;
         let watch = WatchRequest {
             previous: request.prev_kv,
@@ -152,6 +155,7 @@ impl Handler {
             progress_interval: watcher.message_interval(),
             ..WatchRequest::after(self.store.name.clone(), range, watcher.position())
         };
+
         let messages = match open(&session, &watch).await {
             // etcd creates such a watch, and then cancels it.
             Err(error) if is_compacted(&error) => {
