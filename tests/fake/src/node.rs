@@ -202,6 +202,7 @@ impl Kv for Fake {
         let operation = write.operation();
         let route = route(collection, operation.key());
         let fingerprint = write.action().fingerprint(collection);
+
         let mut world = self.world.lock();
         if let Some((first, outcome)) = named(&call).and_then(|id| world.seen.get(&id)) {
             if *first != fingerprint {
@@ -217,6 +218,7 @@ impl Kv for Fake {
                 route: Some(route),
             });
         }
+
         let before = world.version;
         let outcome = world.apply(collection, operation);
         if outcome.number > before && write.lifetime() != Lifetime::Forever {
@@ -225,6 +227,7 @@ impl Kv for Fake {
         if let Some(id) = named(&call) {
             world.seen.insert(id, (fingerprint, outcome.clone()));
         }
+
         match after {
             Some(failure) => Err(failure),
             None => Ok(Written {
@@ -252,10 +255,12 @@ impl Kv for Fake {
         *self.last_consistency.lock() = Some(scan.consistency);
         *self.last_revision.lock() = scan.revision;
         self.scans.lock().push(scan.clone());
+
         let skip = match &scan.cursor {
             None => 0,
             Some(cursor) => cursor.parse().map_err(|_| RequestError::BadCursor)?,
         };
+
         let world = self.world.lock();
         let mut rows: Vec<Row> = world
             .collections
@@ -268,6 +273,7 @@ impl Kv for Fake {
         if let Range::Values(_) = scan.range {
             rows.sort_by(|a, b| (&a.value, &a.key).cmp(&(&b.value, &b.key)));
         }
+
         let projection = &scan.projection;
         rows.dedup_by(|row, kept| {
             projection.common_prefix(&kept.key).is_some_and(|prefix| row.key.starts_with(prefix))
@@ -275,6 +281,7 @@ impl Kv for Fake {
         rows.iter_mut()
             .filter(|row| !projection.has_value(&row.key))
             .for_each(|row| row.value.clear());
+
         let mut bytes = 0;
         let all = rows.len();
         let page: Vec<Row> = rows

@@ -57,6 +57,7 @@ impl World {
             let holds = operation.condition().is_none_or(|condition| condition.holds(None));
             return Outcome::bare(if holds { Verdict::NotFound } else { Verdict::Mismatch }, 0);
         }
+
         let rows = self.collections.entry(collection.to_owned()).or_default();
         let present = rows.get(operation.key()).cloned();
         let version = present.as_ref().map_or(0, |(_, version)| *version);
@@ -66,6 +67,7 @@ impl World {
             value: value.map_or(Value::None, Value::Bytes),
         };
         let value = present.map(|(value, _)| value);
+
         let (write, result) = match operation {
             Operation::Put { condition, .. } | Operation::Delete { condition, .. }
                 if !condition.holds(value.as_deref().map(|value| (version, value))) =>
@@ -110,6 +112,7 @@ impl World {
                 (sum.clone(), Some(sum))
             }
         };
+
         self.version += 1;
         rows.insert(operation.key().clone(), (write, self.version));
         let value = result.map_or(Value::None, Value::Bytes);

@@ -27,6 +27,7 @@ impl Admin for Fake {
     ) -> Result<AdminResponse, RequestError> {
         let op = request.op().clone();
         let after = self.fault(call).await?;
+
         let overview = self.status().cluster.unwrap_or_default();
         let node_id = match &op {
             AdminOp::Drain(name)
@@ -45,6 +46,7 @@ impl Admin for Fake {
             | AdminOp::Pin { to: gid, .. } => Some(gid),
             _ => None,
         };
+
         self.admin_ops.lock().push((op, dry_run));
         *self.last_admin_request.lock() = Some(request);
         let Overview { version, steps, config, transfers, handovers, .. } = overview;
