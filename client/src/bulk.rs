@@ -1,6 +1,6 @@
-//! Reads data in bulk: the rows of a collection as raw bytes, or a backup of the whole cluster.
+//! Takes backups of the whole cluster.
 //!
-//! [`Client::pairs`] exports a collection page by page.
+//! To export one collection, use [`Kv::scan`](crate::Kv::scan).
 //!
 //! A backup takes three steps. [`Client::start_backup`] captures the cluster at one instant and
 //! writes each data group to a spool, a temporary file on one node. [`Client::frames`] downloads
@@ -18,7 +18,8 @@ use crate::entry::Entries;
 use crate::error::Error;
 use crate::manage::RestRequest;
 
-/// One page of rows from [`Client::pairs`].
+/// One page of rows from [`Client::pairs`]. Superseded by [`Listing`](crate::Listing).
+#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pairs {
     /// The key and value of each row, in key order.
@@ -29,16 +30,9 @@ pub struct Pairs {
 }
 
 impl Client {
-    /// Returns one page of a collection's rows in key order, starting at the key `start`.
-    ///
-    /// Unlike [`Self::range_by_key`], this also returns rows that are not UTF-8. Pass `None` as
-    /// `cursor` for the first page, and [`Pairs::cursor`] for each later one. The pages are read at
-    /// different times, so they are not a snapshot of the collection.
-    ///
-    /// # Errors
-    ///
-    /// The collections `.` and `..` cannot be named in a URL and are read through `/command`,
-    /// which rejects a page with `not_text` if one of its rows is not UTF-8.
+    /// Returns one page of rows from the key `start` on, and is never a stale read. Superseded by
+    /// [`Kv::scan`](crate::Kv::scan).
+    #[doc(hidden)]
     pub async fn pairs(
         &self,
         collection: &str,

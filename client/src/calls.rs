@@ -24,7 +24,8 @@ pub(crate) const STALE: &str = "stale";
 /// and clone it for each task.
 ///
 /// Read and write rows through [`Client::kv`], which takes any bytes. The client's own methods for
-/// rows, such as [`Client::put`], take only text, and no empty values.
+/// rows, such as [`Client::find`], take only text, and no empty values. Unlike the handle,
+/// [`Client::delete`] returns the deleted value, and [`Client::cas`] the conflicting one.
 ///
 /// Unless its documentation says otherwise, a method retries temporary failures by itself, and a
 /// write takes effect at most once per call. Methods list only the errors that are specific to
@@ -55,14 +56,14 @@ pub enum Expected<'e> {
 
 /// The bounds and page size of a scan. The default selects all rows.
 ///
-/// The bounds apply to keys in [`Client::range_by_key`], and to values in [`Client::range`].
+/// The bounds apply to values in [`Client::range`]. To scan by key, use [`Keys`](crate::Keys).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Range<'r> {
     /// The inclusive lower bound. The empty string starts at the first row.
     pub start: &'r str,
     /// The exclusive upper bound, if any.
     pub end: Option<&'r str>,
-    /// Restricts the scan to keys or values that start with this prefix.
+    /// Restricts the scan to values that start with this prefix.
     pub prefix: Option<&'r str>,
     /// The maximum number of rows in a page: 1,000 by default, and at most 10,000. Pages are also
     /// limited to about 1 MiB, so a short page is not necessarily the last.
@@ -96,9 +97,8 @@ impl Client {
     /// succeeds even if the group has no majority. A healthy node is about one heartbeat behind at
     /// most, but a partitioned node may return arbitrarily old data.
     ///
-    /// This affects [`Self::get`], [`Self::get_value`], [`Self::locate`], [`Self::range`],
-    /// [`Self::range_by_key`], [`Self::find`], [`Self::entry`], [`Self::entries`] and
-    /// [`Self::count`], and the reads of [`Self::kv`]. Writes work as usual.
+    /// This affects the reads of [`Self::kv`], and the client's own reads of rows, such as
+    /// [`Self::find`] and [`Self::locate`]. Writes work as usual.
     #[must_use]
     pub fn stale(&self) -> Self {
         Self { stale: true, ..self.clone() }
@@ -129,11 +129,11 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: client::Client) -> Result<(), client::Error> {
-    /// let payment = client.with_idempotency_key("payment-4711");
-    /// let mut result = payment.increment("balances", "alice", 100).await;
+    /// let payment = client.with_idempotency_key("payment-4711").kv("balances");
+    /// let mut result = payment.increment("alice", 100).await;
     /// if matches!(result, Err(client::Error::Unknown { .. })) {
     ///     // The balance grows by 100 only once, even if the first call took effect.
-    ///     result = payment.increment("balances", "alice", 100).await;
+    ///     result = payment.increment("alice", 100).await;
     /// }
     /// println!("new balance: {:?}", result?.value);
     /// # Ok(())
@@ -163,7 +163,7 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: client::Client) -> Result<(), client::Error> {
     /// let per_minute = client.with_ttl(std::time::Duration::from_secs(60));
-    /// let requests = per_minute.increment("rates", "alice", 1).await?;
+    /// let requests = per_minute.kv("rates").increment("alice", 1).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -181,11 +181,8 @@ impl Client {
         Self { lifetime: Lifetime::Lease(lease), ..self.clone() }
     }
 
-    /// Writes `value` under `key`, replacing any existing value.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Rejected`] if the key or the value is empty or too long.
+    /// Writes a text value that is not empty. Superseded by [`Kv::put`](crate::Kv::put).
+    #[doc(hidden)]
     pub async fn put(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
         self.store("put", collection, payload).await
@@ -244,28 +241,15 @@ impl Client {
         self.store("cas", collection, payload).await
     }
 
-    /// Atomically appends `value` to the row's value, and returns the whole new value.
-    ///
-    /// A missing row counts as empty. Use [`Self::with_idempotency_key`] if you may repeat the
-    /// call, because each call appends again.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Rejected`] with the code `too_large` if the new value would be too long.
+    /// Appends text to the row's value. Superseded by [`Kv::append`](crate::Kv::append).
+    #[doc(hidden)]
     pub async fn append(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
         self.store("append", collection, payload).await
     }
 
-    /// Atomically adds `by` to the decimal integer in the row, and returns the sum as its value.
-    ///
-    /// A missing row counts as 0, and `by` may be negative. Use [`Self::with_idempotency_key`] if
-    /// you may repeat the call, because each call adds again.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Rejected`] with the code `not_a_number` if the value is not an `i64`, or
-    /// `overflow` if the sum does not fit into one.
+    /// Adds `by` to the integer in the row. Superseded by [`Kv::increment`](crate::Kv::increment).
+    #[doc(hidden)]
     pub async fn increment(&self, collection: &str, key: &str, by: i64) -> Result<Written, Error> {
         let payload = Payload { key: Some(key), by: Some(by), ..Payload::default() };
         self.store("increment", collection, payload).await
@@ -307,19 +291,19 @@ impl Client {
         Ok(self.write("delete", collection, payload).await?.row())
     }
 
-    /// Returns the row under `key`, or `None` if the row or the collection does not exist.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Rejected`] with the code `not_text` if the value is not UTF-8. Read such a
-    /// row with [`Self::kv`].
+    /// Reads a row, or fails with `not_text`. Superseded by [`Kv::get`](crate::Kv::get).
+    #[doc(hidden)]
     pub async fn get(&self, collection: &str, key: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
         Ok(self.read("get", collection, payload).await?.row())
     }
 
-    /// Reads the row under `key` like [`Self::get`], and also reports its shard, its group and the
-    /// node that responded.
+    /// Reads the row under `key`, and reports its shard, its group and the node that responded.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `not_text` if the value is not UTF-8. Read such a
+    /// row with [`Self::kv`].
     pub async fn locate(&self, collection: &str, key: &str) -> Result<Located, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
         Ok(Located::from_response(self.read("get", collection, payload).await?))
@@ -360,14 +344,24 @@ impl Client {
         Ok(self.read("get", collection, payload).await?.row())
     }
 
-    /// Returns one page of the rows whose keys are in `range`, in key order.
+    /// Returns one page of the rows whose keys are in `range`, or fails with `not_text`. Superseded
+    /// by [`Kv::scan`](crate::Kv::scan).
+    #[doc(hidden)]
+    pub async fn range_by_key(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
+        let payload = Payload { key: Some(range.start), ..range.payload() };
+        Ok(self.read("range", collection, payload).await?.page())
+    }
+
+    /// Returns one page of the rows whose values are in `range`, ordered by value and then by key.
     ///
-    /// Each page is a separate read, so a scan is not a snapshot of the collection.
+    /// The first search by value in a collection builds an index, which makes later writes to the
+    /// collection slower. Each page is a separate read, so a scan is not a snapshot.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Rejected`] with the code `bad_cursor` if the cursor belongs to another
-    /// scan, or `not_text` if a row is not UTF-8. [`Self::kv`] can read such rows.
+    /// Returns [`Error::NotApplied`] with the code `indexing` if the index is not ready in time.
+    /// The build continues, so repeat the call later. Returns [`Error::Rejected`] with the code
+    /// `bad_cursor` if the cursor belongs to another scan, or `not_text` if a row is not UTF-8.
     ///
     /// # Example
     ///
@@ -378,7 +372,7 @@ impl Client {
     /// let mut cursor: Option<String> = None;
     /// loop {
     ///     let range = Range { prefix: Some("a"), cursor: cursor.as_deref(), ..Range::default() };
-    ///     let page = client.range_by_key("users", range).await?;
+    ///     let page = client.range("users", range).await?;
     ///     for row in &page.rows {
     ///         println!("{}", row.key);
     ///     }
@@ -390,20 +384,6 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn range_by_key(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
-        let payload = Payload { key: Some(range.start), ..range.payload() };
-        Ok(self.read("range", collection, payload).await?.page())
-    }
-
-    /// Returns one page of the rows whose values are in `range`, ordered by value and then by key.
-    ///
-    /// The first search by value in a collection builds an index, which makes later writes to the
-    /// collection slower. Paging works as in [`Self::range_by_key`].
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::NotApplied`] with the code `indexing` if the index is not ready in time.
-    /// The build continues, so repeat the call later.
     pub async fn range(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
         let payload = Payload { value: Some(range.start), ..range.payload() };
         Ok(self.read("range", collection, payload).await?.page())

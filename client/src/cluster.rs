@@ -5,9 +5,11 @@
 //!
 //! ```no_run
 //! # async fn example(client: client::Client) -> Result<(), client::Error> {
-//! let op = client::cluster::AdminOp::Drain("db3".to_owned());
-//! let plan = client.order(&op, false).await?;
-//! while !client.overview().await?.has_done(&op, &plan) {
+//! use client::cluster::{AdminOp, AdminRequest};
+//!
+//! let request = AdminRequest::from(AdminOp::Drain("db3".to_owned()));
+//! let plan = client.administer(&request, false).await?.plan;
+//! while !client.full_overview().await?.has_done(&request, &plan) {
 //!     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
 //! }
 //! # Ok(())
@@ -36,16 +38,18 @@ use crate::error::Error;
 use crate::manage::{RestRequest, UPGRADE_PENDING};
 
 impl Client {
-    /// Returns the cluster's nodes, groups, settings and pending work.
-    ///
-    /// A partitioned node keeps serving an outdated overview. The client therefore queries all
-    /// endpoints, and returns the newest overview by [`freshness`]. It waits only briefly for the
-    /// others once one has responded. The call works without a majority, and is not linearizable.
+    /// Returns the overview without zones and dedicated groups. Superseded by
+    /// [`Self::full_overview`].
+    #[doc(hidden)]
     pub async fn overview(&self) -> Result<Overview, Error> {
         Ok(self.full_overview().await?.overview)
     }
 
-    /// Returns the [overview](Self::overview) together with the zones and dedicated groups.
+    /// Returns the cluster's nodes, groups, settings, pending work, zones and dedicated groups.
+    ///
+    /// A partitioned node keeps serving an outdated overview. The client therefore queries all
+    /// endpoints, and returns the newest overview by [`freshness`]. It waits only briefly for the
+    /// others once one has responded. The call works without a majority, and is not linearizable.
     pub async fn full_overview(&self) -> Result<FullOverview, Error> {
         let overviews: Vec<FullOverview> = self.poll_endpoints(&["cluster"]).await;
         if let Some(newest) = overviews.into_iter().max_by_key(|full| freshness(&full.overview)) {
@@ -54,11 +58,20 @@ impl Client {
         self.manage(RestRequest::new("overview", Method::GET, &["cluster"])).await
     }
 
-    /// Submits an admin operation, and returns the plan for executing it.
+    /// Submits an admin operation, and returns only its plan. Superseded by [`Self::administer`].
+    #[doc(hidden)]
+    pub async fn order(&self, op: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
+        Ok(self.administer(&op.clone().into(), dry_run).await?.plan)
+    }
+
+    /// Submits an admin operation, and returns the plan for executing it, with any warnings.
+    ///
+    /// Any [`AdminOp`] converts into a request. A request can also change `leader_zone` and
+    /// `auto_groups`, or add a dedicated group.
     ///
     /// The call returns before the work is done, and the work continues even if the client exits.
-    /// To wait for it, poll [`Self::overview`] until [`Overview::has_done`] returns true. With
-    /// `dry_run`, the cluster only validates the operation and returns the plan.
+    /// To wait for it, poll [`Self::full_overview`] until [`FullOverview::has_done`] returns true.
+    /// With `dry_run`, the cluster only validates the operation and returns the plan.
     ///
     /// An operation is safe to repeat, except that each call with [`AdminOp::AddGroup`] adds one
     /// more group. To repeat that one after [`Error::Unknown`], use [`Self::with_idempotency_key`]
@@ -72,18 +85,6 @@ impl Client {
     /// * `no_such_node` or `no_such_group` if its target does not exist. A repeated removal can
     ///   also fail this way.
     /// * `upgrade_pending` if a node may run a release that does not support the operation.
-    pub async fn order(&self, op: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
-        Ok(self.administer(&op.clone().into(), dry_run).await?.plan)
-    }
-
-    /// Submits an admin operation like [`Self::order`], and returns its plan with any warnings.
-    ///
-    /// It can also change `leader_zone` and `auto_groups`, and add a dedicated group. To wait for
-    /// the work, poll [`Self::full_overview`] until [`FullOverview::has_done`] returns true.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Self::order`].
     pub async fn administer(
         &self,
         request: &AdminRequest,

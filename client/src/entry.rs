@@ -36,7 +36,8 @@ pub struct Entry {
     pub writes: Option<u64>,
 }
 
-/// One page of rows from [`Client::entries`].
+/// One page of rows from [`Client::entries`]. Superseded by [`Listing`].
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Entries {
@@ -48,7 +49,7 @@ pub struct Entries {
     pub revision: Option<u64>,
 }
 
-/// One page of a [`Scan`](crate::kv::Scan) or of [`Client::list`].
+/// One page of a [`Scan`](crate::kv::Scan).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Listing {
@@ -64,6 +65,8 @@ pub struct Listing {
 }
 
 /// The options of [`Client::list`]. The default lists every row with its value.
+/// Superseded by the options of [`Scan`](crate::kv::Scan).
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListOptions<'o> {
@@ -170,7 +173,9 @@ impl Entry {
 }
 
 impl Client {
-    /// Returns the row under `key` like [`Self::get`], with its TTL, lease and revisions.
+    /// Reads a text row with its TTL, lease and revisions. Superseded by
+    /// [`Kv::get`](crate::Kv::get).
+    #[doc(hidden)]
     pub async fn entry(&self, collection: &str, key: &str) -> Result<Option<Entry>, Error> {
         self.read_entry(collection, Payload { key: Some(key), ..Payload::default() }).await
     }
@@ -191,12 +196,9 @@ impl Client {
         Ok((!key.is_empty()).then_some(Entry { key, value, ..response.attributes }))
     }
 
-    /// Returns the row under `key` as it was at `revision` of an ordered collection.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Error::Rejected`] with the code `compacted` if the history no longer reaches back
-    /// that far, `future_revision` if the revision does not exist yet, or `needs_ordered`.
+    /// Reads a row as it was at `revision`. Superseded by
+    /// [`Get::revision`](crate::kv::Get::revision).
+    #[doc(hidden)]
     pub async fn entry_at(
         &self,
         collection: &str,
@@ -206,17 +208,9 @@ impl Client {
         self.kv(collection).get(key).revision(revision).await
     }
 
-    /// Returns one page of the rows whose keys are in `range`, in key order.
-    ///
-    /// In an ordered collection, all pages of a scan are read at one revision: `revision`, or the
-    /// current one when the first page is read. In a hashed collection, each page is a separate
-    /// read and `revision` must be `None`.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Self::entry_at`]. The collections `.` and `..` cannot be named in a URL and are
-    /// read through `/command`, which reports no versions, reads no past revisions, and rejects a
-    /// page with `not_text` if one of its rows is not UTF-8.
+    /// Returns one page of the rows whose keys are in `range`. Superseded by
+    /// [`Scan::page`](crate::kv::Scan::page).
+    #[doc(hidden)]
     pub async fn entries(
         &self,
         collection: &str,
@@ -228,27 +222,9 @@ impl Client {
         Ok(Entries { rows, cursor, revision })
     }
 
-    /// Returns one page like [`Self::entries`], with keys grouped by a delimiter or without values.
-    ///
-    /// The limit of `range` counts rows and common prefixes together. Pass the same options for
-    /// every page.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Self::entries`]. The collections `.` and `..` take no delimiter.
-    ///
-    /// # Example
-    ///
-    /// ```no_run
-    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
-    /// let mut options = client::ListOptions::default();
-    /// options.delimiter = Some("/");
-    /// let range = client::Range { prefix: Some("photos/"), ..client::Range::default() };
-    /// let page = client.list("files", range, options).await?;
-    /// println!("{} files and {} folders", page.rows.len(), page.prefixes.len());
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// Returns one page, with keys grouped by a delimiter or without values. Superseded by
+    /// [`Scan::page`](crate::kv::Scan::page).
+    #[doc(hidden)]
     pub async fn list(
         &self,
         collection: &str,
@@ -265,10 +241,9 @@ impl Client {
         scan.page_size(range.limit).cursor(range.cursor).page().await
     }
 
-    /// Counts the rows whose keys are in `range`, now or at `revision` of an ordered collection.
-    ///
-    /// The limit and the cursor of `range` are ignored. The shards of a hashed collection may be
-    /// counted at different instants.
+    /// Counts the rows whose keys are in `range`, ignoring its limit and cursor. Superseded by
+    /// [`Kv::count`](crate::Kv::count).
+    #[doc(hidden)]
     pub async fn count(
         &self,
         collection: &str,
@@ -278,12 +253,8 @@ impl Client {
         self.kv(collection).count(range.keys()).revision(revision).await
     }
 
-    /// Writes a row like [`Self::put`], and returns its version. The key and the value may be any
-    /// bytes, and the value may be empty.
-    ///
-    /// # Errors
-    ///
-    /// If the collection is `.` or `..`, the key and the value must be text and not empty.
+    /// Writes any bytes, and returns the version. Superseded by [`Kv::put`](crate::Kv::put).
+    #[doc(hidden)]
     pub async fn put_bytes(
         &self,
         collection: &str,

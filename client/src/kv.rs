@@ -45,7 +45,8 @@ use crate::keys::Keys;
 ///
 /// A URL cannot name the collections `.` and `..`, so the handle reaches those two through
 /// `/command`. There, keys and values must be text and not empty, and counts, delimiters and past
-/// revisions are not available.
+/// revisions are not available. Scans report no versions, and a read fails with the code `not_text`
+/// if a row is not UTF-8.
 #[derive(Clone, Debug)]
 pub struct Kv {
     client: Client,
@@ -75,6 +76,9 @@ impl Kv {
     }
 
     /// Writes `value` under `key`, replacing the row's value and its TTL or lease.
+    ///
+    /// The request fails with [`Error::Rejected`] if the key is empty, or if the key or the value
+    /// is too long.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Put {
         Put(Mutation::new(self, owned(key), Operation::Put(owned(value))))
     }
@@ -86,12 +90,17 @@ impl Kv {
 
     /// Atomically appends `suffix` to the row's value. A missing row counts as empty.
     ///
+    /// Each request appends again, so set [`Update::idempotency_key`] if you may repeat it.
+    ///
     /// The request fails with the code `too_large` if the new value would be too long.
     pub fn append(&self, key: impl AsRef<[u8]>, suffix: impl AsRef<[u8]>) -> Append {
         Append::new(Mutation::new(self, owned(key), Operation::Append(owned(suffix))))
     }
 
     /// Atomically adds `by` to the decimal integer in the row. A missing row counts as 0.
+    ///
+    /// `by` may be negative. Each request adds again, so set [`Update::idempotency_key`] if you may
+    /// repeat it.
     ///
     /// The request fails with the code `not_a_number` if the value is not an `i64`, or `overflow`
     /// if the sum does not fit into one.

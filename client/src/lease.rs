@@ -3,7 +3,7 @@
 //! ```no_run
 //! # async fn example(client: client::Client) -> Result<(), client::Error> {
 //! let lease = client.lease("workers", std::time::Duration::from_secs(10)).await?;
-//! client.with_lease(lease.id()).put("workers", "worker-1", "10.0.0.7").await?;
+//! client.kv("workers").put("worker-1", "10.0.0.7").lease(lease.id()).await?;
 //! println!("no longer registered: {}", lease.lost().await);
 //! # Ok(())
 //! # }

@@ -28,9 +28,10 @@
 //!   [`collections`] creates.
 //! * [`cluster`] inspects and changes nodes, groups and shards. [`auth`] manages roles, tokens and
 //!   certificates.
-//! * [`bulk`] exports collections and takes backups. [`load`] fills a collection with the
-//!   revisions and leases of another store.
+//! * [`bulk`] takes backups. [`load`] fills a collection with the revisions and leases of another
+//!   store.
 //! * [`status`], [`health`] and [`snapshots`] query every endpoint separately.
+//! * [`diagnostics`] reads metrics and reports on the cluster's load, and changes what nodes log.
 //!
 //! Any node serves any key, so the client does not need to know where a row is stored. It does
 //! learn which node leads a row's group and then prefers that node ([`leaders`]). This saves one

@@ -22,7 +22,7 @@ use crate::response::json;
 
 const PATH: &str = "/v1/status";
 
-/// One endpoint's result from [`Client::statuses`].
+/// One endpoint's result from [`Client::diagnose`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// The endpoint, as `https://host:port`.
@@ -32,17 +32,18 @@ pub struct Seen {
 }
 
 impl Client {
-    /// Returns the status of every endpoint.
-    ///
-    /// All endpoints are queried concurrently and without retries. Returns one result per
-    /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). An endpoint
-    /// that does not respond has an error in [`Seen::status`].
+    /// Returns the status of every endpoint. Superseded by [`Self::diagnose`].
+    #[doc(hidden)]
     pub async fn statuses(&self) -> Vec<Seen> {
         let responses = self.shared.broadcast_path(Method::GET, PATH, parse::<Status>).await;
         responses.map(|(endpoint, status)| Seen { endpoint, status }).collect()
     }
 
-    /// Returns the status of every endpoint like [`Self::statuses`], with the node's diagnostics.
+    /// Returns the status of every endpoint, with the node's diagnostics.
+    ///
+    /// All endpoints are queried concurrently and without retries. Returns one result per
+    /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). An endpoint
+    /// that does not respond has an error in [`Seen::status`].
     ///
     /// The diagnostics are empty if the endpoint returns no status or runs an older release.
     pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {

@@ -24,8 +24,9 @@ use crate::request::Payload;
 /// The stream fetches a page when the previous one is used up, and each page has the client's full
 /// timeout. An error ends the stream.
 ///
-/// All pages of an ordered collection are read at one revision. In a hashed collection each page
-/// is a separate read, so the scan is not a snapshot.
+/// All pages of an ordered collection are read at one revision, by default the one that is current
+/// at the first page. In a hashed collection each page is a separate read, so the scan is not a
+/// snapshot.
 #[must_use = "a scan reads only while it is polled"]
 pub struct Scan {
     next_page: PageRequest,
@@ -81,7 +82,19 @@ impl Scan {
     }
 
     /// Skips the keys that contain `delimiter` after the prefix, which leaves one level of a tree.
-    /// [`Self::page`] reports those keys as [`Listing::prefixes`].
+    /// [`Self::page`] reports those keys as [`Listing::prefixes`]. The size of a page counts rows
+    /// and common prefixes together.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// # async fn example(client: client::Client) -> Result<(), client::Error> {
+    /// let photos = client::Keys::prefix("photos/");
+    /// let page = client.kv("files").scan(photos).delimiter("/").page().await?;
+    /// println!("{} files and {} folders", page.rows.len(), page.prefixes.len());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn delimiter(mut self, delimiter: impl AsRef<[u8]>) -> Self {
         self.next_page.delimiter = Some(owned(delimiter));
         self
@@ -95,7 +108,7 @@ impl Scan {
     }
 
     /// Continues at the [`Listing::cursor`] of a scan with the same keys and options. `None` starts
-    /// at the first row.
+    /// at the first row. The cursor of another scan fails with the code `bad_cursor`.
     pub fn cursor<'c>(mut self, cursor: impl Into<Option<&'c str>>) -> Self {
         self.next_page.cursor = cursor.into().map(str::to_owned);
         self
