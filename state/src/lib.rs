@@ -71,6 +71,7 @@ mod tests;
 
 pub use data::cost;
 pub use files::flush::{self, Flush, LmdbFlush};
+pub use format::key::Partition;
 pub use format::membership;
 pub use format::system_rows::Metadata;
 pub use meta::{MetaState, MetaView};

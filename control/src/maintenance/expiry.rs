@@ -9,10 +9,10 @@ use api::limits::CLOCK_TOLERANCE_MS;
 use api::{Content, Unavailable};
 use disk::Fault;
 use raft::group::working_clock::WorkingClock;
-use state::View;
+use state::{Partition, View};
 
 use super::timers::{CHECKPOINT_INTERVAL, Timers};
-use super::{COMMANDS_MAX, Maintainer, Partition, Served};
+use super::{COMMANDS_MAX, Maintainer, Served};
 use crate::control_loop::{ControlLoop, Step, StepResult};
 
 /// How often the leader checks while its group has TTLs or leases.
@@ -110,10 +110,11 @@ fn due(
     // An expiry that is proposed during an outage would commit ahead of the renewals.
     let commands_max = if clock.is_fresh() { COMMANDS_MAX } else { 0 };
     for ((shard, collection, lease), renewal, ms) in fired {
+        let partition = Partition { shard, collection };
         if steps.len() == commands_max {
             break;
-        } else if served.contains((shard, collection))? {
-            steps.push(((shard, collection), Maintenance::Elapse { lease, renewal, ms }));
+        } else if served.contains(partition)? {
+            steps.push((partition, Maintenance::Elapse { lease, renewal, ms }));
         }
     }
 

@@ -15,9 +15,9 @@ use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, HISTORY_SHORT, SHARDS};
 use api::{CollectionId, ConfigVersion, Content, ShardId, Unavailable, version};
 use disk::Fault;
 use state::summary::OldestChange;
-use state::{MetaState, View};
+use state::{MetaState, Partition, View};
 
-use super::{COMMANDS_MAX, Maintainer, Partition, Served, encode};
+use super::{COMMANDS_MAX, Maintainer, Served, encode};
 use crate::control_loop::{ControlLoop, Step, StepResult};
 
 /// The most recent changes stay even beyond the size limit, because watchers and transactions'
@@ -141,9 +141,10 @@ impl Maintainer<'_> {
 
             let includes_newest = can_trim_newest && hard_limit.is_some();
             for (shard, oldest) in stored.oldest {
-                let metadata = view.summary().metadata((shard, collection));
+                let partition = Partition { shard, collection };
+                let metadata = view.summary().metadata(partition);
                 let step = trim(oldest, metadata, Cutoff { before_ms, includes_newest }, now_ms);
-                trims.extend(step.map(|step| (oldest.time_ms, (shard, collection), step)));
+                trims.extend(step.map(|step| (oldest.time_ms, partition, step)));
             }
         }
 
@@ -256,8 +257,9 @@ impl Catalog {
         let hashed = self.kept.iter().filter(|(_, (_, layout, _))| *layout == Layout::Hashed);
         let hashed: Vec<_> = hashed.map(|(id, _)| *id).collect();
         let shards = if hashed.is_empty() { Vec::new() } else { view.owned_shards()? };
-        let wanted =
-            hashed.iter().flat_map(|id| shards.iter().map(move |(shard, _)| (*shard, *id)));
+        let wanted = hashed.iter().flat_map(|&collection| {
+            shards.iter().map(move |&(shard, _)| Partition { shard, collection })
+        });
         let starts = wanted.filter(|partition| view.summary().metadata(*partition).is_none());
         let starts =
             starts.map(|partition| (partition, Maintenance::StartHistory { ordered: false }));
@@ -267,7 +269,7 @@ impl Catalog {
         let stops = view
             .summary()
             .recording()
-            .filter(|((_, id), metadata)| !metadata.ordered && is_unwanted(*id))
+            .filter(|(partition, metadata)| !metadata.ordered && is_unwanted(partition.collection))
             .map(|(partition, _)| (partition, Maintenance::StopHistory));
 
         for (partition, step) in starts.chain(stops) {
@@ -285,8 +287,9 @@ impl Catalog {
         let mut served = Served::new(view);
         let mut all = BTreeMap::new();
         let mut owned = None;
-        for ((shard, collection), oldest) in view.summary().oldest_changes() {
-            if !served.contains((shard, collection))? {
+        for (partition, oldest) in view.summary().oldest_changes() {
+            let Partition { shard, collection } = partition;
+            if !served.contains(partition)? {
                 continue;
             }
 

@@ -16,7 +16,7 @@ use api::action::{Action, Maintenance};
 use api::row::LeaseId;
 use api::{
     ApplyError, CollectionId, Command, CommandResult, Fingerprint, Header, RequestClass, RequestId,
-    ShardId, Unavailable,
+    Unavailable,
 };
 use bytes::Bytes;
 use disk::Fault;
@@ -25,7 +25,7 @@ use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::group::writer::Origin;
 use raft::request::INTERNAL_CALL;
-use state::View;
+use state::{Partition, View};
 
 pub(crate) use warnings::MaintenanceWarnings;
 
@@ -34,9 +34,6 @@ const COMMANDS_MAX: usize = 256;
 
 /// The most leases that a node reports as waiting for space.
 const WAITING_LEASES_MAX: usize = 8;
-
-/// One collection in one shard.
-type Partition = (ShardId, CollectionId);
 
 /// The maintenance of one data group on one node.
 #[derive(Clone, Copy)]
@@ -63,11 +60,11 @@ impl Maintainer<'_> {
         let written =
             self.group.writer.write(commands.collect(), Origin::Peer, INTERNAL_CALL.timeout);
         let results = written.await?;
-        for (((_, collection), step), result) in steps.iter().zip(&results) {
+        for ((partition, step), result) in steps.iter().zip(&results) {
             if let Maintenance::Elapse { lease, .. } = step
                 && *result == CommandResult::Rejected(ApplyError::NoSpace)
             {
-                self.warn_of_waiting_lease(*collection, *lease);
+                self.warn_of_waiting_lease(partition.collection, *lease);
             }
         }
 
@@ -93,7 +90,7 @@ impl Maintainer<'_> {
 }
 
 fn encode(partition: Partition, step: Maintenance) -> Bytes {
-    let (shard, collection) = partition;
+    let Partition { shard, collection } = partition;
     // Maintenance is not deduplicated, so the id and the time are never read.
     let header = Header {
         id: RequestId([0; 16]),
@@ -121,8 +118,8 @@ impl<'v> Served<'v> {
         if let Some(known) = self.known.get(&partition) {
             return Ok(*known);
         }
-        let is_served = self.view.serves(partition.0)?
-            && self.view.fence(partition.1)?.is_none()
+        let is_served = self.view.serves(partition.shard)?
+            && self.view.fence(partition.collection)?.is_none()
             && !self.view.summary().is_loading(partition);
         Ok(*self.known.entry(partition).or_insert(is_served))
     }

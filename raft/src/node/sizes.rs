@@ -75,7 +75,7 @@ fn row_bytes(store: &state::Store) -> Result<u64, Fault> {
 fn history_sizes(store: &state::Store) -> Result<Vec<u64>, Fault> {
     let state = store.view()?;
     let mut sizes = BTreeMap::new();
-    for ((shard, collection), _) in state.summary().oldest_changes() {
+    for (state::Partition { shard, collection }, _) in state.summary().oldest_changes() {
         *sizes.entry(collection).or_default() += state.history_bytes(shard, collection)?;
     }
     Ok(sizes.into_values().collect())

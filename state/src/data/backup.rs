@@ -106,7 +106,7 @@ impl View {
     /// The collections that have an unfinished bulk load.
     fn loading(&self) -> BTreeSet<CollectionId> {
         let loading = self.summary().recording().filter(|(_, metadata)| metadata.loading);
-        loading.map(|((_, collection), _)| collection).collect()
+        loading.map(|(partition, _)| partition.collection).collect()
     }
 
     /// Returns the shards for which this group has every row, whether or not it serves them, each

@@ -15,6 +15,7 @@ use super::mutation::Mutation;
 use super::work::WorkBudget;
 use super::write::ValueBudget;
 use crate::dedup::Dedup;
+use crate::format::key::Partition;
 use crate::format::move_changes::ChangeRecorder;
 use crate::format::shards::Ownership;
 use crate::format::time::TimeOffset;
@@ -103,7 +104,7 @@ impl Batch {
             return rejected(ApplyError::Stale { group_time_ms: self.now_ms });
         }
 
-        let partition = (header.shard, header.collection);
+        let partition = Partition { shard: header.shard, collection: header.collection };
         let reader = PartitionReader { rows, txn, partition, interrupt: None };
         if !self.work.admit(reader, action)? {
             return rejected(ApplyError::Overloaded);

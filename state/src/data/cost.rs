@@ -17,6 +17,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 
 use super::work::WORK_MAX;
+use crate::format::key::Partition;
 use crate::format::row::Row;
 use crate::read::view::View;
 use crate::rows::memtable;
@@ -142,7 +143,7 @@ impl View {
         command: &Command,
         bytes_max: u64,
     ) -> Result<Option<DeleteCost>, Fault> {
-        let reader = self.reader((command.header.shard, command.header.collection));
+        let reader = self.reader(Partition::from_header(&command.header));
         let (tally, is_divisible) = match deletion(&command.action) {
             None => return Ok(None),
             Some(Deletion::Expired) => (Tally::default(), false),
@@ -171,7 +172,7 @@ impl View {
     /// Estimates the cost of the command's writes, in both branches of a transaction. Blocks on the
     /// disk.
     pub fn write_cost(&self, command: &Command) -> Result<WriteCost, Fault> {
-        let reader = self.reader((command.header.shard, command.header.collection));
+        let reader = self.reader(Partition::from_header(&command.header));
         let has_history = reader.rows.summary.metadata(reader.partition).is_some();
 
         let mut tally = Tally::default();

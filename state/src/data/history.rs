@@ -115,7 +115,7 @@ impl<'t> PartitionReader<'t> {
     fn open_undo(self, key: &[u8], (undo_key, row): Keyed<'t>) -> Result<Undo<'t>, Fault> {
         let parts = undo_key.last_chunk().zip(row.value.split_first_chunk());
         let (version, (operation, stored)) = parts.ok_or_else(|| self.corrupt("short undo row"))?;
-        let (_, collection) = self.partition;
+        let collection = self.partition.collection;
         let previous = (!stored.is_empty()).then(|| Row::open(collection, key, stored));
         Ok(Undo {
             point: (u64::from_be_bytes(*version), u16::from_be_bytes(*operation)),

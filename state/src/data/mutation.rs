@@ -126,7 +126,7 @@ impl<'a, 't> Mutation<'a, 't> {
         key: &[u8],
         inspect: impl FnOnce(Option<&Row<'_>>) -> T,
     ) -> Result<(Slot, T), Fault> {
-        let (shard, collection) = self.partition;
+        let Partition { shard, collection } = self.partition;
         let row_key = key::row(shard, collection, key);
         let (old, inspected) = self.rows.find(self.txn, &row_key, inspect)?;
         Ok((Slot { row_key, old }, inspected))
@@ -154,7 +154,7 @@ impl<'a, 't> Mutation<'a, 't> {
         put: &Edit,
         operation: u16,
     ) -> Result<(), Fault> {
-        let (shard, collection) = self.partition;
+        let Partition { shard, collection } = self.partition;
         let row_key = key::row(shard, collection, key);
         debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))));
         self.edit(&Slot { row_key, old: None }, put, operation).map(drop)
@@ -186,7 +186,7 @@ impl<'a, 't> Mutation<'a, 't> {
     /// Changes a row, at most once per step. `operation` orders the changes within a transaction.
     /// Returns the version of the change.
     pub(super) fn edit(&mut self, slot: &Slot, edit: &Edit, operation: u16) -> Result<u64, Fault> {
-        let (_, collection) = self.partition;
+        let collection = self.partition.collection;
         let version = self.version()?;
         let key = slot.key();
         let before = slot.attributes();
@@ -246,7 +246,7 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Stores a row of a bulk load under a key that has none, with the row's own revisions.
     pub(super) fn insert(&mut self, row: &row::Row) -> Result<(), Fault> {
-        let (_, collection) = self.partition;
+        let collection = self.partition.collection;
         let (slot, ()) = self.find(&row.key, |_| ())?;
         let attributes = Attributes { expiry_ms: None, lineage: row.lineage };
         let new = Row::with(collection, &row.key, row.version, attributes, &row.value);
@@ -262,7 +262,7 @@ impl<'a, 't> Mutation<'a, 't> {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), Fault> {
-        let (shard, collection) = self.partition;
+        let Partition { shard, collection } = self.partition;
         let id = collection.with_kind(kind);
         let version = self.sequence()?;
         let row_key = key::row(shard, id, key);
@@ -276,7 +276,7 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Writes a system row under a key that cannot have one yet, which saves the lookup.
     fn insert_system(&mut self, kind: RowKind, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let (shard, collection) = self.partition;
+        let Partition { shard, collection } = self.partition;
         let id = collection.with_kind(kind);
         let version = self.sequence()?;
         let row_key = key::row(shard, id, key);
@@ -290,7 +290,7 @@ impl<'a, 't> Mutation<'a, 't> {
         if !matches!(edit, Edit::Delete(Cause::Ttl)) || self.rows.recorder.is_some() {
             return self.set_system(RowKind::Expiry, key, None);
         }
-        let (shard, collection) = self.partition;
+        let Partition { shard, collection } = self.partition;
         let id = collection.with_kind(RowKind::Expiry);
         self.expired.push(key::row(shard, id, key)[..].into());
         Ok(())
@@ -330,7 +330,7 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Advances the shard's sequence by one, or to `at_least` if that is higher.
     pub(super) fn advance_sequence(&mut self, at_least: u64) -> Result<u64, Fault> {
-        let (shard, _) = self.partition;
+        let shard = self.partition.shard;
         let sequence = self.rows.advance_sequence(self.txn, shard, at_least)?;
         Ok(*self.sequence.insert(sequence))
     }
@@ -380,14 +380,15 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// The number of rows of one kind.
     pub(super) fn count(&mut self, kind: RowKind) -> Result<u64, Fault> {
-        let (shard, collection) = self.partition;
-        let counts = self.rows.counts.get(self.txn, (shard, collection.with_kind(kind)))?;
+        let Partition { shard, collection } = self.partition;
+        let partition = Partition { shard, collection: collection.with_kind(kind) };
+        let counts = self.rows.counts.get(self.txn, partition)?;
         Ok(counts.map_or(0, |counts| counts.rows))
     }
 
     /// The shard's sequence before this step.
     pub(super) fn last_sequence(&mut self) -> Result<u64, Fault> {
-        let (shard, _) = self.partition;
+        let shard = self.partition.shard;
         Ok(self.rows.shards.get(self.txn, shard)?.map_or(0, |record| record.sequence))
     }
 }

@@ -12,6 +12,7 @@ use runtime::account;
 use super::history::changes::ChangeRequest;
 use super::history::past::{Point, end_of};
 use super::txn::results::{Failed, ResultReader};
+use crate::format::key::Partition;
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
 use crate::format::system;
@@ -43,7 +44,7 @@ impl View {
         }
 
         // An ordered collection has only this one shard.
-        let reader = self.reader((first, *collection));
+        let reader = self.reader(Partition { shard: first, collection: *collection });
         let metadata =
             self.rows.summary.metadata(reader.partition).filter(|metadata| metadata.ordered);
         if metadata.is_some_and(|metadata| metadata.loading) {
@@ -148,7 +149,7 @@ impl View {
                 count += self.shard_counts(shard, collection)?.rows;
                 continue;
             }
-            count += self.reader((shard, collection)).count_at(range, point)?;
+            count += self.reader(Partition { shard, collection }).count_at(range, point)?;
         }
         Ok(count)
     }

@@ -8,7 +8,7 @@ use disk::Fault;
 
 use super::SLICE_ROWS;
 use crate::format::fences::Fence;
-use crate::format::key;
+use crate::format::key::{self, Partition};
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
 use crate::overlay::RwTxn;
@@ -31,7 +31,7 @@ pub(crate) fn step(
     let shards = Shard::read_all(&rows.tables, txn)?;
     let of_kind = |kind| shards.iter().map(move |(shard, _)| (*shard, collection.with_kind(kind)));
     for (shard, id) in RowKind::ALL.into_iter().flat_map(of_kind) {
-        while rows.has_rows(txn, (shard, id))? {
+        while rows.has_rows(txn, Partition { shard, collection: id })? {
             if left == 0 {
                 return Ok(());
             }

@@ -193,7 +193,7 @@ fn scan_rows(
             continue;
         };
 
-        let partition = (shard, collection);
+        let partition = Partition { shard, collection };
         if current.is_none_or(|(last, _)| last != partition) {
             close_partition(view, current.take(), report)?;
             current = Some((partition, Counts::default()));
@@ -273,7 +273,7 @@ fn readable<T>(read: Result<T, Fault>) -> Result<Option<T>, Fault> {
 /// Checks a system row, or a user row that has some, against the rows that it depends on.
 fn verify_system(
     view: &View,
-    (shard, id): Partition,
+    Partition { shard, collection: id }: Partition,
     (user_key, row): (&[u8], &Row<'_>),
     history: &mut HistoryCheck,
     report: &mut VerifyReport,
@@ -282,7 +282,7 @@ fn verify_system(
     if is_plain {
         return Ok(());
     }
-    let reader = view.reader((shard, id.base()));
+    let reader = view.reader(Partition { shard, collection: id.base() });
     let found = verify_system::problem(reader, id.kind(), user_key, row, history);
     if let Some(what) = readable(found)?.unwrap_or(Some("it, or a row that it names, is corrupt")) {
         report.problem(|| format!("row {}: {what}", hex::encode(key::row(shard, id, user_key))));
@@ -308,7 +308,7 @@ fn close_partition(
     counted: Option<(Partition, Counts)>,
     report: &mut VerifyReport,
 ) -> Result<(), Fault> {
-    let Some(((shard, collection), counted)) = counted else { return Ok(()) };
+    let Some((Partition { shard, collection }, counted)) = counted else { return Ok(()) };
     report.total = report.total.plus(counted);
     let stored = readable(view.shard_counts(shard, collection))?;
     if let Some(stored) = stored.filter(|stored| *stored != counted) {

@@ -32,7 +32,7 @@ impl HistoryCheck {
         look_up: impl FnOnce() -> Result<bool, Fault>,
     ) -> Result<bool, Fault> {
         let Self::Digest(digest) = self else { return look_up() };
-        let (shard, collection) = partition;
+        let Partition { shard, collection } = partition;
         let seed = u64::from(shard.0) << 32 | u64::from(collection.0);
         *digest ^= xxh3_128_with_seed(change_key, seed);
         Ok(true)

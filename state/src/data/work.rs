@@ -69,7 +69,7 @@ impl WorkBudget {
             return Ok(!is_ordered(action) && rows.summary.metadata(partition).is_none());
         }
 
-        let (_, collection) = partition;
+        let collection = partition.collection;
         let left =
             self.extra_left_by_collection.entry(collection).or_insert(EXTRA_COLLECTION_WORK_MAX);
         let limit = self.extra_left.min(*left);

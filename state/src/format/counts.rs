@@ -74,8 +74,8 @@ pub(crate) fn by_collection(
         let rows = tables.counts.prefix_iter(txn, &shard.0.to_be_bytes());
         for row in rows.or_fault(Counts::READ, path)? {
             let (key, value) = row.or_fault(Counts::READ, path)?;
-            let (_, collection) = Partition::decode(key).ok_or_else(|| seal::broken(key, path))?;
-            let sum = sums.entry(collection).or_default();
+            let partition = Partition::decode(key).ok_or_else(|| seal::broken(key, path))?;
+            let sum = sums.entry(partition.collection).or_default();
             *sum = sum.plus(Counts::open(key, value, path)?);
         }
     }

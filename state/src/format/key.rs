@@ -8,10 +8,25 @@ use std::ops::Bound;
 
 use api::limits::KEY_BYTES_MAX;
 pub(crate) use api::row::past_prefix;
-use api::{CollectionId, ShardId};
+use api::{CollectionId, Header, ShardId};
 
 /// The rows of one collection in one shard.
-pub(crate) type Partition = (ShardId, CollectionId);
+///
+/// Partitions sort like their keys: by shard, and then by collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Partition {
+    /// The shard that has the rows.
+    pub shard: ShardId,
+    /// The collection that they belong to.
+    pub collection: CollectionId,
+}
+
+impl Partition {
+    /// Returns the partition that a command with this header addresses.
+    pub(crate) fn from_header(header: &Header) -> Self {
+        Self { shard: header.shard, collection: header.collection }
+    }
+}
 
 /// The lower and upper bound of a key range.
 pub(crate) type KeyBounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);

@@ -114,12 +114,12 @@ impl Key for CollectionId {
 
 impl Key for Partition {
     fn encode(self) -> impl AsRef<[u8]> {
-        key::prefix(self.0, self.1)
+        key::prefix(self.shard, self.collection)
     }
 
     fn decode(key: &[u8]) -> Option<Self> {
         let (shard, collection, rest) = key::split(key)?;
-        rest.is_empty().then_some((shard, collection))
+        rest.is_empty().then_some(Self { shard, collection })
     }
 }
 

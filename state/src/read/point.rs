@@ -13,7 +13,7 @@ use super::view::View;
 use crate::format::counts::{self, Counts};
 use crate::format::fences::Fence;
 use crate::format::indexed::Indexed;
-use crate::format::key;
+use crate::format::key::{self, Partition};
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
 use crate::format::system;
@@ -54,7 +54,7 @@ impl View {
         if self.fence(collection)?.is_some() {
             return Ok(Err(ReadError::Dropping));
         }
-        if self.rows.summary.is_loading((shard, collection)) {
+        if self.rows.summary.is_loading(Partition { shard, collection }) {
             return Ok(Err(ReadError::Loading));
         }
         if key.len() > KEY_BYTES_MAX {
@@ -118,7 +118,8 @@ impl View {
 
     /// The counts of a collection in one shard.
     pub fn shard_counts(&self, shard: ShardId, collection: CollectionId) -> Result<Counts, Fault> {
-        Ok(Counts::read(&self.tables, &self.txn, (shard, collection))?.unwrap_or_default())
+        let partition = Partition { shard, collection };
+        Ok(Counts::read(&self.tables, &self.txn, partition)?.unwrap_or_default())
     }
 
     /// The size of a collection's history in one shard.

@@ -41,7 +41,7 @@ use super::ReadError;
 use super::view::View;
 use crate::format::counts::Counts;
 use crate::format::index;
-use crate::format::key::{self, PREFIX_BYTES};
+use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::{self, Row};
 use crate::overlay::{Pair, require};
 
@@ -109,7 +109,9 @@ impl View {
         let wanted: Option<BTreeSet<_>> = request.shards.map(|list| list.iter().collect());
         let mut served = self.owned_shards()?;
         served.retain(|(shard, _)| wanted.as_ref().is_none_or(|wanted| wanted.contains(shard)));
-        let is_loading = |shard| self.rows.summary.is_loading((shard, request.collection));
+        let is_loading = |shard| {
+            self.rows.summary.is_loading(Partition { shard, collection: request.collection })
+        };
         if served.iter().any(|(shard, _)| is_loading(*shard)) {
             return Ok(Err(ReadError::Loading));
         }

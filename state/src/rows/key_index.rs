@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_trimmed_journal_rejects_old_readers_and_a_reset_frees_all_memory() {
-        let partition = (ShardId(0), CollectionId(1));
+        let partition = Partition { shard: ShardId(0), collection: CollectionId(1) };
         let index = KeyIndex::default();
         index.reset(partition, Some(1));
         for key in 2..=9_u8 {

@@ -40,8 +40,7 @@ impl<'t> PartitionReader<'t> {
         if kind == RowKind::User && key.len() > KEY_BYTES_MAX {
             return Ok(None);
         }
-        let (shard, _) = self.partition;
-        self.rows.get(self.txn, &key::row(shard, self.id(kind), key))
+        self.rows.get(self.txn, &key::row(self.partition.shard, self.id(kind), key))
     }
 
     /// The rows of this kind from `start` up to `end`, in order.
@@ -104,7 +103,7 @@ impl<'t> PartitionReader<'t> {
 
     /// The fault for system rows that do not fit each other or the user rows.
     pub(crate) fn corrupt(self, what: &str) -> Fault {
-        let (shard, collection) = self.partition;
+        let Partition { shard, collection } = self.partition;
         let what = format!("collection {collection} in shard {shard}: {what}");
         Fault::corrupt("read system row", self.rows.tables.path(), what)
     }
@@ -116,8 +115,7 @@ impl<'t> PartitionReader<'t> {
     }
 
     fn stored(self, kind: RowKind, start: &[u8], end: Option<&[u8]>) -> Result<Rows<'t>, Fault> {
-        let (shard, _) = self.partition;
-        let prefix = key::prefix(shard, self.id(kind));
+        let prefix = key::prefix(self.partition.shard, self.id(kind));
         let first = [&prefix, start].concat();
         let past = match end {
             Some(end) => [&prefix, end.max(start)].concat(),
@@ -128,8 +126,7 @@ impl<'t> PartitionReader<'t> {
     }
 
     fn id(self, kind: RowKind) -> CollectionId {
-        let (_, collection) = self.partition;
-        collection.with_kind(kind)
+        self.partition.collection.with_kind(kind)
     }
 }
 

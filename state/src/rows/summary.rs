@@ -108,9 +108,9 @@ impl Summary {
 
     /// The partitions that store changes, each with its oldest one.
     pub fn oldest_changes(&self) -> impl Iterator<Item = (Partition, OldestChange)> {
-        self.oldest.iter().map(|(&(shard, collection), oldest)| {
-            let time_ms = self.time_offset(shard).to_group_time(oldest.time_ms);
-            ((shard, collection), OldestChange { time_ms, ..*oldest })
+        self.oldest.iter().map(|(&partition, oldest)| {
+            let time_ms = self.time_offset(partition.shard).to_group_time(oldest.time_ms);
+            (partition, OldestChange { time_ms, ..*oldest })
         })
     }
 
@@ -120,9 +120,10 @@ impl Summary {
     }
 
     /// Whether a partition may have rows with a TTL, counting changes since the last refresh.
-    pub(crate) fn may_have_expiries(&self, (shard, collection): Partition) -> bool {
-        self.expiries.contains_key(&(shard, collection))
-            || self.changed.contains(&(shard, collection.with_kind(RowKind::Expiry)))
+    pub(crate) fn may_have_expiries(&self, partition: Partition) -> bool {
+        let collection = partition.collection.with_kind(RowKind::Expiry);
+        self.expiries.contains_key(&partition)
+            || self.changed.contains(&Partition { collection, ..partition })
     }
 
     /// The last renewal of a lease, if it exists.
@@ -150,8 +151,9 @@ impl Summary {
 
     /// Whether any collection records history in this shard.
     pub(crate) fn has_history(&self, shard: ShardId) -> bool {
-        let next = self.metadata.range((shard, CollectionId(0))..).next();
-        next.is_some_and(|((next_shard, _), _)| *next_shard == shard)
+        let first = Partition { shard, collection: CollectionId(0) };
+        let next = self.metadata.range(first..).next();
+        next.is_some_and(|(partition, _)| partition.shard == shard)
     }
 
     pub(crate) fn time_offset(&self, shard: ShardId) -> TimeOffset {
@@ -163,8 +165,9 @@ impl Summary {
             TimeOffset::ZERO => self.time_offsets.remove(&shard),
             _ => self.time_offsets.insert(shard, offset),
         };
-        let partitions = (shard, CollectionId(0))..=(shard, CollectionId(u32::MAX));
-        for (&partition, &expiry_ms) in self.expiries.range(partitions) {
+        let first = Partition { shard, collection: CollectionId(0) };
+        let last = Partition { shard, collection: CollectionId(u32::MAX) };
+        for (&partition, &expiry_ms) in self.expiries.range(first..=last) {
             self.by_expiry.remove(&(old.unwrap_or_default().to_group_time(expiry_ms), partition));
             self.by_expiry.insert((offset.to_group_time(expiry_ms), partition));
         }
@@ -184,15 +187,16 @@ impl Summary {
             for counted in rows.tables.counts.range(txn, &bounds).or_fault("read counts", path)? {
                 let counted = key::split(counted.or_fault("read counts", path)?.0);
                 let Some((_, id, _)) = counted else { continue };
-                let reader =
-                    PartitionReader { rows, txn, partition: (shard, id.base()), interrupt: None };
+                let partition = Partition { shard, collection: id.base() };
+                let reader = PartitionReader { rows, txn, partition, interrupt: None };
                 let Some(kind @ (RowKind::Metadata | RowKind::Lease)) = id.kind() else {
-                    summary.changed.insert((shard, id));
+                    summary.changed.insert(Partition { shard, collection: id });
                     continue;
                 };
                 for found in reader.range(kind, b"", None)? {
                     let (key, row) = found?;
-                    let recorded = summary.record((shard, id), key, Some(row.value));
+                    let recorded =
+                        summary.record(Partition { shard, collection: id }, key, Some(row.value));
                     recorded.ok_or_else(|| reader.corrupt("a system row is malformed"))?;
                 }
             }
@@ -204,11 +208,11 @@ impl Summary {
     /// Records that a system row was written or deleted. Returns `None` if the row is malformed.
     pub(crate) fn record(
         &mut self,
-        (shard, id): Partition,
+        Partition { shard, collection: id }: Partition,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Option<()> {
-        let partition = (shard, id.base());
+        let partition = Partition { shard, collection: id.base() };
         let value = || value.map(Bytes::copy_from_slice);
 
         match id.kind()? {
@@ -234,7 +238,7 @@ impl Summary {
                 self.record_lease((shard, id.base(), lease), renewal);
             }
             RowKind::Change | RowKind::Expiry => {
-                self.changed.insert((shard, id));
+                self.changed.insert(Partition { shard, collection: id });
             }
             RowKind::User | RowKind::Undo | RowKind::LeaseKey => {}
         }
@@ -277,9 +281,9 @@ impl Summary {
 
     /// Reads the first row of each change log and expiry index that has changed.
     pub(crate) fn refresh(&mut self, rows: &RowTable, txn: &RoTxn<'_>) -> Result<(), Fault> {
-        for (shard, id) in std::mem::take(&mut self.changed) {
+        for Partition { shard, collection: id } in std::mem::take(&mut self.changed) {
             let Some(kind @ (RowKind::Change | RowKind::Expiry)) = id.kind() else { continue };
-            let partition = (shard, id.base());
+            let partition = Partition { shard, collection: id.base() };
             let reader = PartitionReader { rows, txn, partition, interrupt: None };
             let first = reader.first(kind, b"")?;
             let split = first.map(|(key, _)| reader.split_number(key)).transpose()?;

@@ -303,7 +303,7 @@ impl RowTable {
     /// Whether the row is likely to share its page with other changes of the transaction. The
     /// change log and the expiry index grow at their ends, one end for each shard.
     fn shares_page(&mut self, txn: &RoTxn<'_>, target: &Target<'_>) -> Result<bool, Fault> {
-        let partition = (target.shard, target.collection.base());
+        let partition = Partition { shard: target.shard, collection: target.collection.base() };
         let is_ordered =
             || self.summary.metadata(partition).is_some_and(|metadata| metadata.ordered);
         Ok(match target.collection.kind() {
@@ -431,7 +431,8 @@ impl RowTable {
             }
         }
 
-        let record = self.counts.get(txn, (shard, collection))?;
+        let partition = Partition { shard, collection };
+        let record = self.counts.get(txn, partition)?;
         let mut counts = record.unwrap_or_default();
         if let Some(old) = old {
             counts.subtract(old.counted_bytes, old.check).ok_or_else(|| {
@@ -444,8 +445,7 @@ impl RowTable {
         }
         *record = (counts.rows > 0).then_some(counts);
         if collection.kind() != Some(RowKind::User) {
-            let recorded =
-                self.summary.record((shard, collection), user_key, new.map(|row| row.value));
+            let recorded = self.summary.record(partition, user_key, new.map(|row| row.value));
             recorded.ok_or_else(|| row::broken(row_key, "malformed system row", tables.path()))?;
         }
         Ok(())

@@ -11,6 +11,7 @@ use api::{Command, Operation};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::VALUE_COST;
+use crate::format::key::Partition;
 use crate::read::view::View;
 
 /// Copies of a shorter value cost about as much as the commands that cause them.
@@ -45,7 +46,7 @@ impl UnappliedValues {
     /// Records a command of the entry at `index`. Returns the space that its copies of unapplied
     /// values take in the history.
     pub fn record(&mut self, state: &View, index: u64, command: &Command) -> u64 {
-        let partition = (command.header.shard, command.header.collection);
+        let partition = Partition::from_header(&command.header);
         let has_history = state.summary().metadata(partition).is_some();
         let row = |operation: &Operation| {
             xxh3_64_with_seed(operation.key(), command.header.collection.0.into())

@@ -21,6 +21,7 @@ use runtime::account;
 
 use super::past::end_of;
 use super::{ChangeKey, after_version, change_key};
+use crate::format::key::Partition;
 use crate::format::row::Row;
 use crate::format::system_rows::ChangeRecord;
 use crate::read::view::View;
@@ -55,7 +56,7 @@ impl View {
         let mut logs = Vec::new();
         let mut newest = self.rows.summary.highest_sequence;
         for &(shard, sequence) in shards {
-            let reader = self.reader((shard, request.collection));
+            let reader = self.reader(Partition { shard, collection: request.collection });
             let Some(metadata) = self.rows.summary.metadata(reader.partition) else {
                 return Ok(Err(QueryError::NoHistory));
             };
@@ -135,7 +136,7 @@ impl View {
         with_previous: bool,
     ) -> Result<Event, Fault> {
         let ChangeRecord { kind, copy, time_ms } = reader.decode(record)?;
-        let (shard, _) = reader.partition;
+        let shard = reader.partition.shard;
         let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(shard));
         let row = match (kind, copy) {
             // The checksum of the change log row has covered the copy.

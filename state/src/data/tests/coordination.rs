@@ -24,11 +24,12 @@ use bytes::Bytes;
 
 use super::cluster::{append, first};
 use super::harness::{Harness, commands};
+use crate::format::key::Partition;
 use crate::read::view::View;
 use crate::rows::summary::{RenewalCursor, Summary};
 
 /// The partition that tests of a single group use.
-const PARTITION: (ShardId, CollectionId) = (ShardId(0), CollectionId(1));
+const PARTITION: Partition = Partition { shard: ShardId(0), collection: CollectionId(1) };
 
 impl Harness {
     /// Builds a new request for [`PARTITION`].
@@ -70,7 +71,7 @@ impl Harness {
     }
 
     fn renewal(&self, number: u64) -> Option<u64> {
-        let (shard, collection) = PARTITION;
+        let Partition { shard, collection } = PARTITION;
         self.view().summary().lease((shard, collection, lease(number))).map(|it| it.id)
     }
 

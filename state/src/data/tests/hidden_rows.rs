@@ -9,6 +9,7 @@ use api::{CollectionId, Command, Condition, Content, Operation, Payload, ShardId
 use disk::Fault;
 
 use super::harness::{Harness, commands};
+use crate::format::key::Partition;
 use crate::format::{index, key};
 use crate::read::scan::ScanRequest;
 use crate::read::view::View;
@@ -78,7 +79,8 @@ fn a_key_damaged_under_a_running_group_hides_no_row() {
     let view = harness.view();
     let range = KeyRange { start: user_key(8).into(), end: Some(user_key(30).into()) };
     let scan = || -> Result<Vec<_>, Fault> {
-        let rows = view.reader((SHARD, COLLECTION)).user_rows(&range)?;
+        let rows =
+            view.reader(Partition { shard: SHARD, collection: COLLECTION }).user_rows(&range)?;
         rows.map(|row| row.map(|(key, _)| key)).collect()
     };
     let expected = Vec::from_iter((8..30).map(user_key));

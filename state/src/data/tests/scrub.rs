@@ -103,7 +103,7 @@ fn replicas_with_other_rows_have_other_digests() {
         let view = harness.view();
         let counts = Counts::read_all(&view.tables, &view.txn).unwrap();
         [0, 1].map(ShardId).map(|shard| {
-            let its = counts.iter().filter(|((of, _), _)| *of == shard);
+            let its = counts.iter().filter(|(partition, _)| partition.shard == shard);
             (shard, its.map(|(_, counts)| *counts).fold(Counts::default(), Counts::plus))
         })
     };

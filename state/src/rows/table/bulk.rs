@@ -10,7 +10,7 @@ use disk::fault::OrFault;
 
 use super::{FoundRow, RowKey, RowTable, Target, step_weight};
 use crate::format::index;
-use crate::format::key;
+use crate::format::key::{self, Partition};
 use crate::format::row::{self, Row};
 use crate::overlay::RwTxn;
 
@@ -39,7 +39,10 @@ impl RowTable {
                 if old.is_some() || new.is_some() {
                     self.raise_sequence(txn, target.shard, *version)?;
                     self.replace(txn, &target, old.as_ref(), new)?;
-                    self.summary.reset_key_index((target.shard, target.collection.base()));
+                    self.summary.reset_key_index(Partition {
+                        shard: target.shard,
+                        collection: target.collection.base(),
+                    });
                 }
             }
         }
@@ -78,13 +81,13 @@ impl RowTable {
             if indexed.get(txn, collection)?.as_ref().is_some_and(|index| index.covers(row_key)) {
                 entries.push(index::entry(shard, collection, user_key, row.value).key);
             }
-            let record = counts.get(txn, (shard, collection))?;
+            let record = counts.get(txn, Partition { shard, collection })?;
             let counted = record
                 .as_mut()
                 .and_then(|counts| counts.subtract(row.counted_bytes(user_key), row.check));
             counted.ok_or_else(|| broken("K3: row was never counted"))?;
             record.take_if(|counts| counts.rows == 0);
-            summary.record((shard, collection), user_key, None);
+            summary.record(Partition { shard, collection }, user_key, None);
             keys.push(row_key.into());
             left = left.saturating_sub(step_weight(&row, self.is_metered));
             if left == 0 {
@@ -111,7 +114,7 @@ impl RowTable {
         let bounds = (Bound::Included(&first[..]), Bound::Unbounded);
         let path = tables.path();
 
-        let record = counts.get(txn, (shard, collection))?;
+        let record = counts.get(txn, Partition { shard, collection })?;
         let mut left = record.unwrap_or_default();
         let mut stored = memtable.range(tables, txn, &bounds).or_fault("remove rows", path)?;
         for row_key in keys {
@@ -124,7 +127,7 @@ impl RowTable {
             let row = Row::open(collection, user_key, row).map_err(broken)?;
             let counted = left.subtract(row.counted_bytes(user_key), row.check);
             counted.ok_or_else(|| broken("K3: row was never counted"))?;
-            summary.record((shard, collection), user_key, None);
+            summary.record(Partition { shard, collection }, user_key, None);
         }
         drop(stored);
 

@@ -25,7 +25,7 @@ impl RowTable {
         // Another shard may have a row with the same key, so the counts decide.
         let is_wanted = |stored: &[u8]| {
             self.is_key_intact(txn, row_key, stored)
-                && !self.matches_counts(txn, (shard, collection)).unwrap_or(false)
+                && !self.matches_counts(txn, Partition { shard, collection }).unwrap_or(false)
         };
         let gap = self.verify_row_gap(txn, row_key, is_wanted)?;
 
@@ -132,10 +132,10 @@ impl RowTable {
             return Ok(());
         }
 
-        let own_rows = self.counted_rows(txn, (shard, collection))?;
-        let other_rows = self.counted_rows(txn, (other_shard, collection))?;
+        let own_rows = self.counted_rows(txn, Partition { shard, collection })?;
+        let other_rows = self.counted_rows(txn, Partition { shard: other_shard, collection })?;
         let smaller = if own_rows < other_rows { shard } else { other_shard };
-        require(self.matches_counts(txn, (smaller, collection))?, neighbour)
+        require(self.matches_counts(txn, Partition { shard: smaller, collection })?, neighbour)
     }
 
     fn counted_rows(&self, txn: &RoTxn<'_>, partition: Partition) -> heed::Result<u64> {
@@ -146,7 +146,7 @@ impl RowTable {
     }
 
     fn matches_counts(&self, txn: &RoTxn<'_>, partition: Partition) -> heed::Result<bool> {
-        let (shard, collection) = partition;
+        let Partition { shard, collection } = partition;
         let prefix = key::prefix(shard, collection);
         let past = key::past_prefix(&prefix);
         let end = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);

@@ -63,7 +63,7 @@ fn a_state_that_is_upgraded_to_blobs_has_the_rows_of_one_without() {
     assert!(upgraded.blobs() > 100, "{}", upgraded.blobs());
     upgraded.assert_reproducible();
 
-    let collection = PARTITION.1;
+    let collection = PARTITION.collection;
     upgraded.apply_metered(&Content::Fence { collection, config: ConfigVersion(2) });
     upgraded.apply_metered(&Content::Sweep { collection, rows_max: 10_000 });
     assert_eq!(upgraded.blobs(), 0);
@@ -79,7 +79,7 @@ fn a_missing_swapped_or_leaked_blob_is_found() {
         group.assert_sound();
         group
     };
-    let row_key = key::row(PARTITION.0, PARTITION.1, b"00000000");
+    let row_key = key::row(PARTITION.shard, PARTITION.collection, b"00000000");
     let assert_unreadable = |group: &Harness| {
         let view = group.view();
         assert!(view.rows.get(&view.txn, &row_key).unwrap_err().is_corruption());

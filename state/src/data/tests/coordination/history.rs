@@ -8,6 +8,7 @@ use api::{CollectionId, RowKind, ShardId, Verdict};
 use super::*;
 use crate::data::moves::Stage;
 use crate::data::tests::cluster::{Cluster, delete};
+use crate::format::key::Partition;
 use crate::format::system_rows::COPIED_BYTES_MAX;
 
 fn stored(view: &View, shard: u16, collection: u32) -> [u64; 7] {
@@ -366,7 +367,8 @@ fn a_long_history_does_not_put_a_small_busy_collection_into_the_memtable() {
         for round in 0..2 {
             group.act_all(keys(count).map(|key| set(key, vec![round; 500])));
         }
-        let (view, (shard, collection)) = (group.view(), PARTITION);
+        let view = group.view();
+        let Partition { shard, collection } = PARTITION;
         let row_keys = keys(count).map(|key| crate::format::key::row(shard, collection, &key));
         row_keys.filter(|row_key| view.rows.is_buffered(&view.txn, row_key)).count()
     };

@@ -67,7 +67,7 @@ fn the_expiry_steps_of_one_entry_share_a_budget() {
     }
     group.time_ms += 1;
     group.act_all([EXPIRE; 3]);
-    assert_eq!(group.view().counts(PARTITION.1).unwrap().rows, 1_000);
+    assert_eq!(group.view().counts(PARTITION.collection).unwrap().rows, 1_000);
     group.act(EXPIRE);
     assert_eq!(group.verify().total.rows, 0);
 }

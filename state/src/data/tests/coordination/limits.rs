@@ -146,7 +146,10 @@ fn a_transaction_beyond_its_limits_has_no_effect() {
     fill(&mut group, 10, Lifetime::Forever);
     let revision = group.revision();
     assert_eq!(group.act(txn([delete_all()])), too_large, "70 MiB");
-    assert_eq!((group.revision(), group.view().counts(PARTITION.1).unwrap().rows), (revision, 111));
+    assert_eq!(
+        (group.revision(), group.view().counts(PARTITION.collection).unwrap().rows),
+        (revision, 111)
+    );
 }
 
 #[test]
@@ -156,7 +159,7 @@ fn a_transaction_expires_no_more_than_it_may_change() {
     group.time_ms += 1;
     let reads = || txn((0..12).map(|key| TxnOp::Read(RangeRead::key(vec![key].into()))));
     assert_eq!(group.act(reads()), Outcome::bare(Verdict::TooLarge, 0));
-    assert_eq!(group.view().counts(PARTITION.1).unwrap().rows, 3);
+    assert_eq!(group.view().counts(PARTITION.collection).unwrap().rows, 3);
     assert_eq!(group.act(reads()).verdict, Verdict::Already);
 }
 

@@ -54,7 +54,7 @@ fn scan(
 ) -> (Vec<Row>, bool) {
     let range = &Range::Keys(Bounds { start: keys.start, end: keys.end, prefix: Bytes::new() });
     let request = ScanRequest {
-        collection: PARTITION.1,
+        collection: PARTITION.collection,
         range,
         projection,
         after: None,
@@ -81,7 +81,11 @@ fn a_scan_does_not_read_the_other_rows_of_a_common_prefix() {
         group.put(0, 1, key.as_bytes(), b"v");
     }
     // Reading this row is a fault. The seek past the prefix verifies only the last one.
-    group.damage("rows", &crate::format::key::row(PARTITION.0, PARTITION.1, b"a/3"), Some(b"?"));
+    group.damage(
+        "rows",
+        &crate::format::key::row(PARTITION.shard, PARTITION.collection, b"a/3"),
+        Some(b"?"),
+    );
     let delimiter = Delimiter { text: "/".into(), offset: 0 };
     let projection = Projection { delimiter: Some(delimiter.clone()), keys_only: true };
     let (rows, _) = scan(&group, KeyRange::default(), &projection, 10);

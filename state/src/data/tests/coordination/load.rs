@@ -66,11 +66,14 @@ fn a_collection_that_is_loading_serves_nothing_and_is_not_backed_up() {
     }
     assert_eq!(group.load(Load::Begin { revision: 1 }), Verdict::Loading);
     assert_eq!(group.query(Read::Stats), Err(QueryError::Loading));
-    assert_eq!(group.view().get(PARTITION.0, PARTITION.1, b"a").unwrap(), Err(ReadError::Loading));
+    assert_eq!(
+        group.view().get(PARTITION.shard, PARTITION.collection, b"a").unwrap(),
+        Err(ReadError::Loading)
+    );
     group.assert_reproducible();
 
     let backed_up = |group: &Harness| {
-        let (shards, mut rows) = (ShardSet::from_iter([PARTITION.0]), 0);
+        let (shards, mut rows) = (ShardSet::from_iter([PARTITION.shard]), 0);
         let selection =
             Selection { shards, next_collection: api::CollectionId(2), ..<_>::default() };
         let count = |part: &api::moves::Part| {

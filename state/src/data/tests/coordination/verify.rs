@@ -29,11 +29,11 @@ fn first_row(group: &Harness, kind: RowKind) -> (Vec<u8>, Bytes) {
 /// Writes or deletes a row behind the machine's back, and expects a problem with this text.
 #[track_caller]
 fn assert_reported(kind: RowKind, key: &[u8], value: Option<&[u8]>, text: &str) {
-    let (mut group, id, mut stored) = (filled(), PARTITION.1.with_kind(kind), Vec::new());
+    let (mut group, id, mut stored) = (filled(), PARTITION.collection.with_kind(kind), Vec::new());
     if let Some(value) = value {
         row::Row::new(id, key, 4, value).write_to(&mut stored).unwrap();
     }
-    group.damage("rows", &key::row(PARTITION.0, id, key), value.map(|_| &stored[..]));
+    group.damage("rows", &key::row(PARTITION.shard, id, key), value.map(|_| &stored[..]));
     let problems = group.verify().described;
     assert!(problems.iter().any(|it| it.contains(text)), "{kind:?}: {text}: {problems:#?}");
 }
@@ -94,7 +94,8 @@ fn the_bytes_of_system_rows_never_change() {
         assert_eq!([hex::encode(found.0), hex::encode(found.1)], expected, "{kind:?}");
     }
     let view = group.view();
-    let stored = |key| view.rows.stored(&view.txn, &key::row(PARTITION.0, PARTITION.1, key));
+    let stored =
+        |key| view.rows.stored(&view.txn, &key::row(PARTITION.shard, PARTITION.collection, key));
     let (a, b) = (stored(b"a").unwrap().unwrap(), stored(b"b").unwrap().unwrap());
     assert_eq!(hex::encode(&b[..17]), format!("{three}01{}", number(1_000_009)));
     assert_eq!(hex::encode(&a[33..]), format!("{two}{one}{one}76"));
