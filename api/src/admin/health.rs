@@ -12,6 +12,7 @@ mod diagnostics;
 mod placement;
 mod plaintext;
 mod problem;
+mod quorum;
 mod report;
 mod stalls;
 #[cfg(test)]

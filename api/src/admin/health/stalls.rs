@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::problem::ClusterProblem;
-use super::report::{EndpointResponse, GroupHealth, Report, spare_voters};
+use super::quorum::spare_voters;
+use super::report::{EndpointResponse, GroupHealth, Report};
 use crate::stall::{Stage, Stall};
 
 impl Report {

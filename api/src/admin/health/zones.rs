@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::report::{EndpointResponse, GroupHealth, NodeHealth, Report, reaches};
+use super::quorum::reaches;
+use super::report::{EndpointResponse, GroupHealth, NodeHealth, Report};
 use crate::cluster::{self, ClusterSettings, NodeState, Overview, Replica, Role};
 use crate::status::{Diagnostics, Status};
 use crate::{NodeId, majority};
