@@ -31,8 +31,8 @@ impl<'t> BulkLoad<'t> {
     /// Fails before the source is read if the collection is evidently unusable.
     pub(crate) async fn check(&self) -> Result<(), CommandError> {
         let code = match self.client.collection(self.name).await {
-            Ok(it) if it.layout != Layout::Ordered => "needs_ordered",
-            Ok(it) if it.rows > 0 => "not_empty",
+            Ok(collection) if collection.layout != Layout::Ordered => "needs_ordered",
+            Ok(collection) if collection.rows > 0 => "not_empty",
             Ok(_) => return Ok(()),
             Err(error) if error.code() == Some("no_such_collection") => return Ok(()),
             Err(error) => return Err(self.failure(error)),

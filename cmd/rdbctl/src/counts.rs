@@ -19,7 +19,7 @@ pub(crate) fn render_counts(
         OutputFormat::Plain => table.plain(),
         OutputFormat::Json | OutputFormat::Ndjson => {
             let fields = counts.iter().map(|&(name, count)| (name.to_owned(), Value::from(count)));
-            let mut object = Map::from_iter(fields);
+            let mut object: Map<String, Value> = fields.collect();
             object.insert("dry_run".to_owned(), is_dry_run.into());
             format!("{}\n", Value::from(object))
         }

@@ -50,7 +50,8 @@ pub(crate) fn discover(global: &mut GlobalFlags, endpoints_given: bool) {
 
 /// Whether [`FILE`] lists a node with this name.
 pub(crate) fn lists(name: &str) -> bool {
-    read().is_some_and(|it| it.nodes.iter().any(|node| node.name.as_deref() == Some(name)))
+    read()
+        .is_some_and(|cluster| cluster.nodes.iter().any(|node| node.name.as_deref() == Some(name)))
 }
 
 fn read() -> Option<Cluster> {

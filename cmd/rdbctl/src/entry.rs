@@ -26,9 +26,10 @@ pub(crate) fn pair(key: &[u8], value: &[u8]) -> Map<String, Value> {
 
 /// Returns JSON fields for byte strings. The field `encoding` is present only if they are base64.
 pub(crate) fn fields(named: &[(&str, &[u8])]) -> Map<String, Value> {
-    let (texts, encoding) = encode(&Vec::from_iter(named.iter().map(|(_, bytes)| bytes)));
+    let values: Vec<_> = named.iter().map(|(_, bytes)| bytes).collect();
+    let (texts, encoding) = encode(&values);
     let names = named.iter().map(|(name, _)| (*name).to_owned());
-    let mut fields = Map::from_iter(names.zip(texts.into_iter().map(Value::from)));
+    let mut fields: Map<String, Value> = names.zip(texts.into_iter().map(Value::from)).collect();
     if encoding != "text" {
         fields.insert("encoding".to_owned(), encoding.into());
     }

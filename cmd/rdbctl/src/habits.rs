@@ -134,10 +134,13 @@ fn command_hint(words: &[String]) -> Option<String> {
 /// `invalid` is the argument that clap rejected. Of `-recurse`, that is only `-r`.
 fn argument_hint(args: &[String], invalid: &str) -> Option<String> {
     let is_flag = invalid.starts_with('-');
-    let mut suspects = args.iter().filter(|word| match is_flag {
-        true => word.starts_with(invalid),
-        // In `set KEY VALUE EX 60`, the keyword is taken for the value, and `60` is rejected.
-        false => !word.starts_with('-'),
+    let mut suspects = args.iter().filter(|word| {
+        if is_flag {
+            word.starts_with(invalid)
+        } else {
+            // In `set KEY VALUE EX 60`, the keyword is taken for the value, and `60` is rejected.
+            !word.starts_with('-')
+        }
     });
     suspects.find_map(|word| {
         let name = word.split('=').next()?;

@@ -231,7 +231,8 @@ impl Format {
 
     /// Appends one row with its line end. CSV has no columns for the row's lifetime.
     pub fn write(self, to: &mut Vec<u8>, collection: &str, row: &Entry) {
-        let (key, value) = (&*row.key, &*row.value);
+        let key = &*row.key;
+        let value = &*row.value;
         let is_kept = |text: &&str| self == Self::Jsonl || table::is_safe(text);
         let text = |bytes| str::from_utf8(bytes).ok().filter(is_kept).map(Cow::Borrowed);
         let (key, value, encoding) = match text(key).zip(text(value)) {
@@ -248,10 +249,13 @@ impl Format {
     pub fn last(self, mut from: impl BufRead) -> io::Result<(u64, Option<Record>)> {
         let foreign = || io::Error::other("the file is not an export in this format");
         let start = if self == Self::Csv { table::HEADER } else { json::START };
-        if !from.fill_buf()?.iter().zip(start.as_bytes()).all(|(byte, its)| byte == its) {
+        if !from.fill_buf()?.iter().zip(start.as_bytes()).all(|(byte, expected)| byte == expected) {
             return Err(foreign());
         }
-        let (mut length, mut last, mut line, mut is_quoted) = (0, Vec::new(), Vec::new(), false);
+        let mut length = 0;
+        let mut last = Vec::new();
+        let mut line = Vec::new();
+        let mut is_quoted = false;
         let most = ESCAPED_ROW_BYTES_MAX as u64;
         while let bytes @ 1.. = (&mut from).take(most).read_until(b'\n', &mut line)? {
             if line.len() >= ESCAPED_ROW_BYTES_MAX {

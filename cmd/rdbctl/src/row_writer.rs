@@ -104,10 +104,11 @@ impl RowWriter {
         let mut kept = 0;
         let mut pending = last_of_each_key(batch);
         while !pending.is_empty() {
-            let sent = Vec::from_iter(pending.drain(..self.window.min(pending.len())));
+            let sent: Vec<_> = pending.drain(..self.window.min(pending.len())).collect();
             let puts = sent.iter().map(|(_, row)| self.put_row(row).map(was_kept));
             let results = join_all(puts).await;
-            let (mut accepted, mut failure) = (0, None);
+            let mut accepted = 0;
+            let mut failure = None;
             for ((place, row), result) in sent.iter().copied().zip(results).rev() {
                 kept += u64::from(result == Ok(true));
                 let Err(error) = result else {
@@ -148,9 +149,12 @@ fn was_kept(result: Result<(), Error>) -> Result<bool, Error> {
 /// Returns the rows that no later row replaces, in order and with their positions in the batch.
 /// Concurrent writes to one key could be applied in any order.
 fn last_of_each_key(batch: &[Record]) -> VecDeque<(usize, &Record)> {
-    let rows = batch.iter().enumerate();
-    let last = BTreeMap::from_iter(rows.map(|it| ((&it.1.collection, &it.1.key), it)));
-    BTreeMap::from_iter(last.into_values()).into_iter().collect()
+    let mut last = BTreeMap::new();
+    for (place, row) in batch.iter().enumerate() {
+        last.insert((&row.collection, &row.key), (place, row));
+    }
+    let by_place: BTreeMap<_, _> = last.into_values().collect();
+    by_place.into_iter().collect()
 }
 
 fn failure_of(row: &Record, error: &Error) -> CommandError {

@@ -76,7 +76,7 @@ pub(crate) fn catch() {
 /// Starts catching signals, and returns once one has arrived.
 pub(crate) async fn interrupt() {
     catch();
-    let _sender_is_static = INTERRUPTED.subscribe().wait_for(|it| *it).await.is_ok();
+    let _sender_is_static = INTERRUPTED.subscribe().wait_for(|is_set| *is_set).await.is_ok();
 }
 
 /// Runs `work`, or fails with `exit` after a signal.

@@ -117,7 +117,7 @@ pub(super) fn render<C: AdminCommand>(
     let Description { verb, participle, subject, node, warning } = command.describe(plan);
     let noun = C::WORK.first().map_or("", |work| work.noun());
     let tables = C::WORK.iter().map(|work| work.table(plan));
-    let tables = Vec::from_iter(tables.filter(|table| !table.is_empty()));
+    let tables: Vec<_> = tables.filter(|table| !table.is_empty()).collect();
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
             format!("{}\n", json!(PlanReport { action: verb, node, done, response }))
@@ -132,10 +132,11 @@ pub(super) fn render<C: AdminCommand>(
         OutputFormat::Table if done => format!("{participle} {subject}\n"),
         OutputFormat::Table => {
             let when = if plan.dry_run { "dry run: would" } else { "the cluster will" };
-            let tables = Vec::from_iter(tables.iter().map(Table::aligned)).join("\n");
-            match tables.is_empty() {
-                true => format!("{when} {verb} {subject}{warning}; no {noun} moves\n"),
-                false => format!("{when} {verb} {subject}{warning}\n\n{tables}"),
+            let tables = tables.iter().map(Table::aligned).collect::<Vec<_>>().join("\n");
+            if tables.is_empty() {
+                format!("{when} {verb} {subject}{warning}; no {noun} moves\n")
+            } else {
+                format!("{when} {verb} {subject}{warning}\n\n{tables}")
             }
         }
     }

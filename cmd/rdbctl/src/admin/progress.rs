@@ -28,16 +28,21 @@ pub(crate) fn resharding_left(
     groups: impl Iterator<Item = (u32, GroupState)>,
     transfers: &[Transfer],
 ) -> Option<String> {
-    let changing = groups.filter(|it| !matches!(it.1, GroupState::Active | GroupState::Unknown));
-    let mut parts = Vec::from_iter(changing.map(|(gid, state)| format!("group {gid} is {state}")));
-    let open = transfers.iter().filter(|it| it.stage != Stage::Clearing);
-    let shards = open.fold(ShardSet::default(), |all, it| all | it.shards);
-    parts.extend(transfers.first().map(|first| match shards.is_empty() {
-        true => format!("group {} is deleting the rows that have moved", first.from),
-        false => format!("{} left to move", shard_count(shards)),
+    let changing =
+        groups.filter(|(_, state)| !matches!(state, GroupState::Active | GroupState::Unknown));
+    let mut parts: Vec<_> =
+        changing.map(|(gid, state)| format!("group {gid} is {state}")).collect();
+    let open = transfers.iter().filter(|transfer| transfer.stage != Stage::Clearing);
+    let shards = open.fold(ShardSet::default(), |all, transfer| all | transfer.shards);
+    parts.extend(transfers.first().map(|first| {
+        if shards.is_empty() {
+            format!("group {} is deleting the rows that have moved", first.from)
+        } else {
+            format!("{} left to move", shard_count(shards))
+        }
     }));
-    let obstacle = transfers.iter().find_map(|it| it.obstacle.as_ref());
-    parts.extend(obstacle.map(|it| format!("waiting for {it}")));
+    let obstacle = transfers.iter().find_map(|transfer| transfer.obstacle.as_ref());
+    parts.extend(obstacle.map(|obstacle| format!("waiting for {obstacle}")));
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 

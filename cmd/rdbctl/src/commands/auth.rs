@@ -66,7 +66,8 @@ pub(super) async fn run(
     connection: &Connection,
     command: &AuthCommand,
 ) -> Result<Output, CommandError> {
-    let (client, format) = (&connection.client, connection.format());
+    let client = &connection.client;
+    let format = connection.format();
     match command {
         AuthCommand::Enable { closed, if_needed: true, .. } => {
             let note = enable_if_needed(client, *closed).await.map_err(change_error)?;
@@ -143,5 +144,5 @@ fn unconfirmed(Changed { unconfirmed, .. }: &Changed) -> String {
 }
 
 fn objects(all: &[impl Serialize]) -> Vec<Value> {
-    all.iter().map(|it| json!(it)).collect()
+    all.iter().map(|item| json!(item)).collect()
 }

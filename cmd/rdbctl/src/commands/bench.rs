@@ -94,7 +94,8 @@ async fn generate_load(
     plan: &Plan,
     progress: &mut Progress,
 ) -> Result<RunResult<Failed>, Failed> {
-    let (started, watch) = (Instant::now(), Arc::new(Watch::default()));
+    let started = Instant::now();
+    let watch = Arc::new(Watch::default());
     let mut ran = pin!(load::run(target, plan, &watch));
     let mut interrupt = pin!(signals::interrupt());
     let mut interrupted = false;
@@ -108,8 +109,9 @@ async fn generate_load(
             }
             // Without a terminal, progress lines would only pile up.
             _ = ticks.tick(), if progress.overwrites() => {
-                let (seconds, of) = (started.elapsed().as_secs(), plan.time.as_secs());
-                progress.update(&format!("{seconds} of {of} s, {} calls", watch.done()));
+                let seconds = started.elapsed().as_secs();
+                let planned = plan.time.as_secs();
+                progress.update(&format!("{seconds} of {planned} s, {} calls", watch.done()));
             }
         }
     }

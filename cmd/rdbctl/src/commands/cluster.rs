@@ -101,7 +101,7 @@ impl SetArgs {
     /// Collects the settings from the flags and the positional arguments, and validates them.
     fn settings(&self) -> Result<Vec<Assignment>, String> {
         let flags = [&self.replicas, &self.replace_after, &self.leader_zone, &self.auto_groups];
-        let mut settings = Vec::from_iter(flags.into_iter().flatten().cloned());
+        let mut settings: Vec<_> = flags.into_iter().flatten().cloned().collect();
         let mut words = self.words.iter().flat_map(|word| word.splitn(2, '='));
         while let Some(key) = words.next() {
             let parse = match key.strip_prefix("cluster.").unwrap_or(key) {
@@ -144,7 +144,7 @@ impl AdminCommand for SettingsChange {
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
-        let pairs = Vec::from_iter(self.0.iter().map(|assignment| setting(assignment).join("=")));
+        let pairs: Vec<_> = self.0.iter().map(|assignment| setting(assignment).join("=")).collect();
         Description::new("set", "set", pairs.join(" "))
     }
 

@@ -89,10 +89,12 @@ pub(super) async fn run(
         CollectionsCommand::List => list::run(client, format).await.map_err(read_error)?.into(),
         CollectionsCommand::Create { name, ordered, idempotency } => {
             let writer = Writer::new(client, idempotency);
-            writer.check(match ordered {
-                true => writer.client.create_collection_with(name, Layout::Ordered, None).await,
-                false => writer.client.create_collection(name).await,
-            })?;
+            let created = if *ordered {
+                writer.client.create_collection_with(name, Layout::Ordered, None).await
+            } else {
+                writer.client.create_collection(name).await
+            };
+            writer.check(created)?;
             // Scripts rely on the word in the other formats.
             let state = if format == OutputFormat::Table { "ready" } else { "there" };
             collection(name, state, format).into()

@@ -54,7 +54,8 @@ fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> S
         table.add([name.to_owned(), or_dash(value), origin]);
     }
     if global.token_file.is_none() && token_of_environment().is_some() {
-        let (value, origin) = ("(not shown)", format!("environment {TOKEN_VARIABLE}"));
+        let value = "(not shown)";
+        let origin = format!("environment {TOKEN_VARIABLE}");
         objects.push(json!({"setting": "token", "value": value, "origin": origin}));
         table.add(["token".to_owned(), value.to_owned(), origin]);
     }

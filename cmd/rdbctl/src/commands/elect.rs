@@ -44,7 +44,8 @@ pub(super) struct ElectArgs {
 }
 
 pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Output, CommandError> {
-    let (client, format) = (&connection.client, connection.format());
+    let client = &connection.client;
+    let format = connection.format();
     let ElectArgs { collection, name, ttl, .. } = args;
     let Some(value) = args.value.as_deref().map(str::as_bytes) else {
         let holders = client.observe(collection, name).await.map_err(read_error)?;
@@ -60,8 +61,8 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
     let mut signals = Ending::catch()?;
     let creation_note = missing::creation_note(connection, collection).await;
     let elected = client.campaign_until(collection, name, value, *ttl, signals.next()).await;
-    let Some(lock) = elected.map_err(|it| CommandError::from_client(&it, RequestKind::Admin))?
-    else {
+    let lock = elected.map_err(|error| CommandError::from_client(&error, RequestKind::Admin))?;
+    let Some(lock) = lock else {
         return Ok(Output { exit: Exit::Interrupted, ..Output::default() });
     };
     if let Some(note) = creation_note {

@@ -122,7 +122,9 @@ impl ExportRun<'_> {
     /// Exports the collections. Returns `Break` if the reader has closed the pipe.
     async fn run(&mut self) -> Result<ControlFlow<()>, CommandError> {
         let names = names(&self.client, &self.args.collections).await?;
-        let (path, format, resume) = (self.args.file.clone(), self.format, self.args.resume);
+        let path = self.args.file.clone();
+        let format = self.format;
+        let resume = self.args.resume;
         let opened = blocking(move || open(path, format, resume)).await;
         let (to, last) = match opened {
             Err(error) => return self.write_failure(&error),
@@ -130,9 +132,9 @@ impl ExportRun<'_> {
         };
         self.to = Some(to);
         for name in
-            names.iter().filter(|name| last.as_ref().is_none_or(|it| it.collection <= **name))
+            names.iter().filter(|name| last.as_ref().is_none_or(|row| row.collection <= **name))
         {
-            let after = last.as_ref().filter(|it| it.collection == *name).map(|it| &it.key[..]);
+            let after = last.as_ref().filter(|row| row.collection == *name).map(|row| &row.key[..]);
             if self.collection(name, after).await?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
@@ -146,11 +148,12 @@ impl ExportRun<'_> {
         name: &str,
         after: Option<&[u8]>,
     ) -> Result<ControlFlow<()>, CommandError> {
-        let start = after.and_then(|key| key.utf8_chunks().next()).map_or("", |it| it.valid());
+        let start =
+            after.and_then(|key| key.utf8_chunks().next()).map_or("", |chunk| chunk.valid());
         let mut next = Some(None::<String>);
         while let Some(cursor) = next {
-            let (limit, cursor) = (Some(RANGE_ROWS_MAX), cursor.as_deref());
-            let range = Range { start, limit, cursor, ..Range::default() };
+            let cursor = cursor.as_deref();
+            let range = Range { start, limit: Some(RANGE_ROWS_MAX), cursor, ..Range::default() };
             let Entries { rows, cursor, .. } = match self.client.entries(name, range, None).await {
                 Ok(page) => page,
                 Err(error) => return self.read_failure(name, cursor.is_none(), error),
@@ -209,7 +212,8 @@ impl ExportRun<'_> {
 
 /// Returns the requested collections, or all if none was requested. Fails if one does not exist.
 async fn names(client: &Client, requested: &[String]) -> Result<BTreeSet<String>, CommandError> {
-    let all = BTreeSet::from_iter(client.list_collections().await.map_err(read_error)?);
+    let all: BTreeSet<_> =
+        client.list_collections().await.map_err(read_error)?.into_iter().collect();
     if let Some(name) = requested.iter().find(|name| !all.contains(*name)) {
         return Err(CommandError {
             exit: Exit::NotFound,

@@ -283,8 +283,8 @@ fn render_list(full: &FullOverview, format: OutputFormat) -> String {
     let mut table = Table::new(["GROUP", "STATE", "SHARDS", "LEADER", "NODES"]);
     let mut objects = Vec::new();
     for group in &overview.groups {
-        let holds = |node: &&Node| node.replicas.iter().any(|it| it.gid == group.gid);
-        let nodes = Vec::from_iter(overview.nodes.iter().filter(holds).map(|it| &*it.name));
+        let holds = |node: &&Node| node.replicas.iter().any(|replica| replica.gid == group.gid);
+        let nodes: Vec<_> = overview.nodes.iter().filter(holds).map(|node| &*node.name).collect();
         let dedicated = full.placement.dedicated_groups.contains(&group.gid);
         table.add([
             match (group.gid, format) {

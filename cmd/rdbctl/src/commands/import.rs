@@ -167,7 +167,8 @@ impl ImportRun<'_> {
     }
 
     async fn validate(&mut self, source: &Source, limit: usize) -> Result<Summary, CommandError> {
-        let (mut scan, mut rows) = (source.scan(limit), 0);
+        let mut scan = source.scan(limit);
+        let mut rows = 0;
         while let Some(batch) = scan.next().await {
             rows += batch.len();
             self.progress.count(|| format!("checked {rows} rows"));

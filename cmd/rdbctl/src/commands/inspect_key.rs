@@ -71,7 +71,8 @@ pub(super) async fn run(
         collection: collection.clone(),
         key,
         leader: group.and_then(|group| group.leader.clone()),
-        holders: group.map(|group| group.replicas.iter().map(|it| it.node.clone()).collect()),
+        holders: group
+            .map(|group| group.replicas.iter().map(|replica| replica.node.clone()).collect()),
         located,
         held,
     };

@@ -67,7 +67,7 @@ impl AdminCommand for BalanceArgs {
 /// Explains why `leaders balance` does not move any leader.
 fn why_leaders_stay(full: &FullOverview) -> &'static str {
     let overview = &full.overview;
-    let machines = BTreeSet::from_iter(overview.nodes.iter().map(|node| &node.machine));
+    let machines: BTreeSet<_> = overview.nodes.iter().map(|node| &node.machine).collect();
     if overview.level < api::version::RESHARDING {
         "leaders are balanced only once every node is upgraded"
     } else if machines.len() == 1

@@ -98,7 +98,8 @@ pub(super) async fn run(
             if leases.is_empty() {
                 note = missing::note(connection, collection).await;
             }
-            table(&leases, format).render(format, || leases.iter().map(|it| json!(it)).collect())
+            table(&leases, format)
+                .render(format, || leases.iter().map(|lease| json!(lease)).collect())
         }
         LeaseCommand::Show(LeaseTarget { collection, id }) => {
             details(&client.lease_details(collection, *id).await.map_err(read_error)?, format)
@@ -144,7 +145,8 @@ fn granted(grant: Grant, format: OutputFormat) -> String {
 fn table(leases: &[Status], format: OutputFormat) -> Table {
     let mut table = Table::new(["LEASE", "TTL", "REMAINING", "ROWS"]);
     for Status { lease, ttl_ms, remaining_ms, rows, .. } in leases {
-        let (ttl, remaining) = (time(*ttl_ms, format), time(*remaining_ms, format));
+        let ttl = time(*ttl_ms, format);
+        let remaining = time(*remaining_ms, format);
         table.add([lease.to_string(), ttl, remaining, rows.to_string()]);
     }
     table

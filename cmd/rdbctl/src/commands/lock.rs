@@ -84,7 +84,9 @@ async fn lock_and_run(
 /// Releases a lock, or warns that it stays until its lease expires.
 pub(super) async fn release(lock: Lock) {
     let was_lost = lock.loss().is_some();
-    if let (Err(error), false) = (lock.release().await, was_lost) {
+    if let Err(error) = lock.release().await
+        && !was_lost
+    {
         output::note(format!("warning: cannot release the lock, so it will expire: {error}"));
     }
 }

@@ -35,8 +35,10 @@ pub(super) async fn run(connection: &Connection, args: &MapArgs) -> Result<Outpu
 fn render(map: &Map, format: OutputFormat) -> String {
     let list = |shards: &ShardSet| or_dash((!shards.is_empty()).then_some(shards));
     let groups = map.groups.iter().map(|MapGroup { gid, nodes, shards, pinned }| {
-        let (count, nodes) = (shard_count(*shards), nodes.join(","));
-        let (shards, pinned) = (list(shards), list(pinned));
+        let count = shard_count(*shards);
+        let nodes = nodes.join(",");
+        let shards = list(shards);
+        let pinned = list(pinned);
         match format {
             OutputFormat::Plain => {
                 plain_line(&["group".into(), gid.to_string(), nodes, shards, pinned])
@@ -50,8 +52,8 @@ fn render(map: &Map, format: OutputFormat) -> String {
     let number = map.number;
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(map)),
-        OutputFormat::Plain => format!("map\t{number}\n{}", String::from_iter(groups)),
+        OutputFormat::Plain => format!("map\t{number}\n{}", groups.collect::<String>()),
         OutputFormat::Table if map.groups.is_empty() => format!("map {number} has no data group\n"),
-        OutputFormat::Table => format!("map {number}\n{}", String::from_iter(groups)),
+        OutputFormat::Table => format!("map {number}\n{}", groups.collect::<String>()),
     }
 }

@@ -44,9 +44,9 @@ fn render(moves: &Moves, format: OutputFormat) -> String {
             transfer.to.to_string(),
             transfer.shards.to_string(),
             transfer.stage.to_string(),
-            or_dash(size.map(|it| it.rows)),
-            or_dash(copied.map(|it| it.rows)),
-            or_dash(size.map(|it| shown(it.bytes, format))),
+            or_dash(size.map(|size| size.rows)),
+            or_dash(copied.map(|copied| copied.rows)),
+            or_dash(size.map(|size| shown(size.bytes, format))),
             waits_for.clone(),
         ]);
     }
@@ -66,6 +66,7 @@ fn totals(moves: &Moves) -> String {
         Some(seconds @ ..120) => format!(", about {seconds} s"),
         Some(seconds) => format!(", about {} min", seconds.div_ceil(60)),
     };
-    let (moved, rate) = (amount(moves.moved), amount(moves.per_second));
+    let moved = amount(moves.moved);
+    let rate = amount(moves.per_second);
     format!("moved: {moved}, at {rate} a second\n left: {left}{time}\n")
 }

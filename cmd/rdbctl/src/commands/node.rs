@@ -188,7 +188,8 @@ fn render_list(full: &FullOverview, format: OutputFormat) -> String {
     let mut table = Table::new(columns.chain(has_zones.then_some("ZONE")));
     for Member { node, zone, leads } in &members {
         let held = |roles: &[Role]| {
-            comma_list(node.replicas.iter().filter(|it| roles.contains(&it.role)).map(|it| it.gid))
+            let replicas = node.replicas.iter().filter(|replica| roles.contains(&replica.role));
+            comma_list(replicas.map(|replica| replica.gid))
         };
         let machine = node.machine.as_ref().map(|id| match format {
             OutputFormat::Table => id.chars().take(MACHINE_CHARS).collect(),

@@ -83,8 +83,10 @@ impl AdminCommand for MoveArgs {
     fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
         let gid = plan.group?;
         group::removed(&full.overview, gid).or_else(|| {
-            let open = full.overview.transfers.iter().filter(|it| it.stage != Stage::Clearing);
-            open.filter(|it| it.to != gid).find_map(|it| repinned(it.shards & self.shards))
+            let open =
+                full.overview.transfers.iter().filter(|transfer| transfer.stage != Stage::Clearing);
+            open.filter(|transfer| transfer.to != gid)
+                .find_map(|transfer| repinned(transfer.shards & self.shards))
         })
     }
 
@@ -132,9 +134,11 @@ fn have_arrived(map: &Map, shards: ShardSet, to: Option<u32>) -> Result<bool, Co
     let target = map.groups.iter().find(|group| Some(group.gid) == to);
     let strays = match to {
         Some(_) => target.map_or(shards, |group| shards - group.pinned),
-        None => shards & map.groups.iter().fold(ShardSet::default(), |all, it| all | it.pinned),
+        None => {
+            shards & map.groups.iter().fold(ShardSet::default(), |all, group| all | group.pinned)
+        }
     };
-    repinned(strays).map_or(Ok(target.is_none_or(|it| (shards - it.shards).is_empty())), Err)
+    repinned(strays).map_or(Ok(target.is_none_or(|group| (shards - group.shards).is_empty())), Err)
 }
 
 fn repinned(shards: ShardSet) -> Option<CommandError> {

@@ -50,7 +50,7 @@ pub(super) async fn run(
     let format = connection.format();
     let deadline = Instant::now() + args.max_wait;
     let requests = connection.client.ask_snapshots().await;
-    let errors = requests.iter().map(|it| (&*it.endpoint, it.noted.as_ref().err()));
+    let errors = requests.iter().map(|request| (&*request.endpoint, request.noted.as_ref().err()));
     if let Some(failure) = all_failed(errors, "no endpoint accepted the snapshot request") {
         return Err(failure);
     }
@@ -128,7 +128,9 @@ impl Round {
             self.responded.insert(status.node.clone());
             self.known.extend(status.nodes.iter().map(|node| node.name.clone()));
             // Stop waiting for a replica that has moved to another node.
-            if let Some(own) = status.cluster.as_ref().and_then(|it| it.node(&status.node)) {
+            if let Some(own) =
+                status.cluster.as_ref().and_then(|cluster| cluster.node(&status.node))
+            {
                 let holds = |gid| own.replicas.iter().any(|replica| replica.gid == gid);
                 self.wanted.retain(|(node, gid), _| *node != own.name || holds(*gid));
             }

@@ -67,9 +67,10 @@ fn read(file: &Path) -> Result<Map<String, Value>, CommandError> {
     })?;
     let unique = api::json::check_unique(&json, str::to_owned);
     unique.and_then(|()| serde_json::from_slice(&json)).map_err(|error| {
-        let advice = match error.is_data() {
-            true => "give each field once, and each operation its own object",
-            false => "give one JSON object, without comments or code fences",
+        let advice = if error.is_data() {
+            "give each field once, and each operation its own object"
+        } else {
+            "give one JSON object, without comments or code fences"
         };
         let hint = format!("{advice}; `rdbctl txn --help` has an example");
         usage(format!("invalid transaction: {error}"), &hint)
@@ -87,7 +88,8 @@ fn report(response: &Value, format: OutputFormat) -> Output {
         OutputFormat::Json | OutputFormat::Ndjson => format!("{response}\n"),
     };
     let omitted = if is_omitted { "; the response omits the results" } else { "" };
-    let (branch, revision) = (branch(response), cell(response, "revision"));
+    let branch = branch(response);
+    let revision = cell(response, "revision");
     Output {
         note: Some(format!("ran `{branch}` at revision {revision}{omitted}")),
         exit: if branch == "then" { Exit::Success } else { Exit::Conflict },
@@ -114,7 +116,7 @@ fn add_results(table: &mut Table, parent: &str, txn: &Value, format: OutputForma
             add(result, if has("value") { decoded(result, "value") } else { "written".into() });
         } else {
             let row = result.get("row").filter(|row| !row.is_null());
-            let rows = Vec::from_iter(row.into_iter().chain(list(result, "rows")));
+            let rows: Vec<_> = row.into_iter().chain(list(result, "rows")).collect();
             rows.iter().for_each(|row| add(row, decoded(row, "value")));
             if result.get("more") == Some(&Value::Bool(true)) {
                 add(result, "(more rows)".into());

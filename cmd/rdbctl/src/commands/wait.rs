@@ -55,7 +55,9 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
     while let Ok(seen) = timeout_at(deadline, connection.client.diagnose()).await {
         let silent = seen.iter().map(|(seen, _)| (&*seen.endpoint, seen.status.as_ref().err()));
         // Waiting cannot fix missing credentials or permissions.
-        if let Some(denied) = all_failed(silent, NO_STATUS).filter(|it| it.exit == Exit::Denied) {
+        if let Some(denied) =
+            all_failed(silent, NO_STATUS).filter(|error| error.exit == Exit::Denied)
+        {
             return Err(denied);
         }
         let report = report::diagnosed(seen);
@@ -127,7 +129,8 @@ fn cluster(report: &Report) -> Option<String> {
 
 /// Formats the summary of a successful wait.
 fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
-    let (ready, known) = (ready(report), report.nodes.len());
+    let ready = ready(report);
+    let known = report.nodes.len();
     let groups = report.groups.iter().filter(|group| group.leader.is_some()).count();
     match format {
         OutputFormat::Table | OutputFormat::Plain => {
@@ -143,7 +146,7 @@ fn render(report: &Report, waited_ms: u128, format: OutputFormat) -> String {
 
 fn groups(report: &Report) -> Option<String> {
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
-    let has_none = report.warnings.iter().any(|it| it.code == WarningCode::NoGroups);
+    let has_none = report.warnings.iter().any(|warning| warning.code == WarningCode::NoGroups);
     // During bootstrap, the groups appear one by one.
     if shards < usize::from(SHARDS) && !has_none {
         return Some(because(&format!("only {shards} of {SHARDS} shards are assigned"), report));
@@ -162,7 +165,8 @@ fn groups(report: &Report) -> Option<String> {
 }
 
 fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
-    let (ready, known) = (ready(report), report.nodes.len());
+    let ready = ready(report);
+    let known = report.nodes.len();
     let wanted = nodes.map_or(known, |nodes| usize::try_from(nodes).unwrap_or(usize::MAX));
     if ready < wanted {
         let text = format!("{ready} of {wanted} nodes are ready");

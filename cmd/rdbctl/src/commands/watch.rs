@@ -84,7 +84,7 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
         match connection.format() {
             OutputFormat::Table | OutputFormat::Plain => batch.events.iter().map(line).collect(),
             OutputFormat::Json | OutputFormat::Ndjson => {
-                let events = Vec::from_iter(batch.events.iter().map(object));
+                let events: Vec<_> = batch.events.iter().map(object).collect();
                 let message = json!({"cursor": batch.cursor, "events": events, "stalled": stalled});
                 format!("{message}\n")
             }

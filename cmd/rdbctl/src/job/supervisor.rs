@@ -207,7 +207,7 @@ impl Supervisor<'_> {
         match getpgid(Some(pid)) {
             Ok(group) if has_signal(group) => {}
             Ok(group) if includes_children => {
-                let members = Vec::from_iter(others.extract_if(.., |other| other.group == group));
+                let members: Vec<_> = others.extract_if(.., |other| other.group == group).collect();
                 if Some(group) == shared_group {
                     // The group also contains rdbctl, and the rest of its pipeline.
                     send(signal, [pid].into_iter().chain(members.iter().map(|member| member.pid)));

@@ -40,7 +40,7 @@ impl Tree {
 
     /// Lists the processes that have not detached from `session`, as daemons do.
     pub(super) fn attached(&self, session: Pid) -> Vec<Process> {
-        self.processes(|pid| getsid(Some(pid)).ok().is_none_or(|its| its == session))
+        self.processes(|pid| getsid(Some(pid)).ok().is_none_or(|sid| sid == session))
     }
 
     /// Kills all processes, and waits until they are gone.

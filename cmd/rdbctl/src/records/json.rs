@@ -63,7 +63,8 @@ enum Place {
 }
 
 pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str; 4], row: &Entry) {
-    let (ttl_ms, lease) = (row.ttl.map(|ttl| millis(ttl).max(1)), row.lease);
+    let ttl_ms = row.ttl.map(|ttl| millis(ttl).max(1));
+    let lease = row.lease;
     serde_json::to_writer(&mut *to, &Line { collection, key, value, encoding, ttl_ms, lease })
         .expect("strings serialize to JSON");
     to.push(b'\n');
@@ -93,9 +94,12 @@ pub(super) fn read(
             break error;
         }
     };
-    Err(reader.failure.unwrap_or_else(|| match error.is_io() {
-        true => at_line(meter.line(), std::io::Error::from(error)),
-        false => syntax_error(&error),
+    Err(reader.failure.unwrap_or_else(|| {
+        if error.is_io() {
+            at_line(meter.line(), std::io::Error::from(error))
+        } else {
+            syntax_error(&error)
+        }
     }))
 }
 
@@ -141,11 +145,15 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
         let Self { reader, place } = self;
-        let (line, mut fields) = (reader.meter.line(), Fields::default());
+        let line = reader.meter.line();
+        let mut fields = Fields::default();
         while let Some(name) = object.next_key::<String>()? {
             if reader.format == Object {
-                let (line, value) = (reader.meter.line(), object.next_value::<Box<RawValue>>()?);
-                reader.member(line, name, value.get()).map_err(|it| reader.fail(line, &it))?;
+                let line = reader.meter.line();
+                let value = object.next_value::<Box<RawValue>>()?;
+                reader
+                    .member(line, name, value.get())
+                    .map_err(|cause| reader.fail(line, &cause))?;
                 reader.meter.start_row();
             } else if reader.format == Etcd && name == "kvs" {
                 object.next_value_seed(Value { reader, place: Place::Kvs })?;
@@ -158,7 +166,7 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
         }
         match reader.format {
             Object => Ok(()),
-            _ => reader.object(line, &fields, place).map_err(|it| reader.fail(line, &it)),
+            _ => reader.object(line, &fields, place).map_err(|cause| reader.fail(line, &cause)),
         }
     }
 }
@@ -202,7 +210,8 @@ impl JsonReader<'_, '_> {
         }
         let key = fields.text("key")?.ok_or("the object has no field \"key\"")?;
         let value = fields.text("value")?;
-        let (collection, encoding) = (fields.text("collection")?, fields.text("encoding")?);
+        let collection = fields.text("collection")?;
+        let encoding = fields.text("encoding")?;
         let encoding = encoding.as_deref().unwrap_or_default();
         // The dumps leave out empty values.
         let (encodings, value) = match self.format {
@@ -214,8 +223,8 @@ impl JsonReader<'_, '_> {
             ),
         };
         let [key_encoding, value_encoding] = encodings;
-        let (key, value) =
-            (decode(&key, key_encoding, "key")?, decode(&value, value_encoding, "value")?);
+        let key = decode(&key, key_encoding, "key")?;
+        let value = decode(&value, value_encoding, "value")?;
         let ttl_ms = fields.text("ttl_ms")?.map(|text| {
             // Tools that keep numbers as floats write a whole one as `1000.0`.
             let ms = match text.split_once('.') {

@@ -80,9 +80,10 @@ fn no_header(sample: &[u8], options: &CsvOptions) -> String {
         (key, None) => format!("the column {} and at least one more", quoted(&key)),
     };
     let text = String::from_utf8_lossy(sample);
-    let advice = match text.contains('\0') {
-        true => "if it is UTF-16, add --charset utf-16le",
-        false => "choose the columns with --key-column and --value-column",
+    let advice = if text.contains('\0') {
+        "if it is UTF-16, add --charset utf-16le"
+    } else {
+        "choose the columns with --key-column and --value-column"
     };
     let first = quoted(text.lines().next().unwrap_or_default());
     format!("found neither JSON nor a CSV header with {columns} (line 1 is {first}); {advice}")

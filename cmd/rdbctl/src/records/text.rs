@@ -69,7 +69,8 @@ impl<'r> Sample<'r> {
         if raw.bytes.starts_with(GZIP) {
             raw = Self::read(Box::new(MultiGzDecoder::new(raw.into_reader())));
         }
-        if let Some((_, cause)) = UNSUPPORTED.iter().find(|it| raw.bytes.starts_with(it.0)) {
+        if let Some((_, cause)) = UNSUPPORTED.iter().find(|(magic, _)| raw.bytes.starts_with(magic))
+        {
             return Err((*cause).to_owned());
         }
         let (head, tail) = raw.bytes.split_at_checked(TAR_MAGIC.0).unwrap_or_default();
@@ -83,10 +84,9 @@ impl<'r> Sample<'r> {
         if charset == UTF_8 {
             return Ok(raw);
         }
-        let (from, decoder) = (raw.into_reader(), charset.new_decoder_without_bom_handling());
         Ok(Self::read(Box::new(Transcoder {
-            from,
-            decoder,
+            from: raw.into_reader(),
+            decoder: charset.new_decoder_without_bom_handling(),
             decoded: Cursor::default(),
             end: None,
         })))

@@ -31,8 +31,8 @@ pub(super) async fn run(
     args: &AuditArgs,
     format: OutputFormat,
 ) -> Result<Output, CommandError> {
-    let (mut kept, is_whole) =
-        (Vec::new(), matches!(format, OutputFormat::Table | OutputFormat::Json));
+    let mut kept = Vec::new();
+    let is_whole = matches!(format, OutputFormat::Table | OutputFormat::Json);
     let mut after = args.after;
     loop {
         let records = client.audit(after).await.map_err(read_error)?;

@@ -69,8 +69,8 @@ pub(super) async fn run(
 /// Formats one row per common name.
 fn certificates(all: &[Named<Binding>], format: OutputFormat) -> String {
     let mut table = Table::new(["NAME", "ROLE", "SINCE"]);
-    for Named { name, it } in all {
-        table.add([name.clone(), it.role.clone(), time_text(it.since_ms)]);
+    for Named { name, it: binding } in all {
+        table.add([name.clone(), binding.role.clone(), time_text(binding.since_ms)]);
     }
     table.render(format, || objects(all))
 }

@@ -153,7 +153,7 @@ fn role_change(args: &PutRoleArgs) -> Result<(RoleChange, bool), CommandError> {
         (Limit::QueuePercent, args.queue_percent),
     ];
     let limits = limits.into_iter().filter_map(|(limit, given)| Some((limit, given?.0))).collect();
-    Ok((RoleChange { rules: Vec::from_iter(rule), limits }, replace))
+    Ok((RoleChange { rules: rule.into_iter().collect(), limits }, replace))
 }
 
 fn bound(text: &str) -> Result<Bound, String> {
@@ -174,10 +174,10 @@ fn roles(roles: &[Named<Role>], format: OutputFormat) -> String {
     let mut table = Table::new(["ROLE", "ON", "PREFIX", "ALLOW", "LIMITS"]);
     let cell = |text: String| or_dash(Some(text).filter(|text| !text.is_empty()));
     for Named { name, it: Role { rules, limits } } in roles {
-        let limits = Vec::from_iter(limits.iter().map(|(limit, most)| format!("{limit}={most}")));
+        let limits: Vec<_> = limits.iter().map(|(limit, most)| format!("{limit}={most}")).collect();
         let lines = rules.iter().map(|rule| {
             let allow =
-                Vec::from_iter(rule.allow.iter().map(|permission| permission.name())).join(",");
+                rule.allow.iter().map(|permission| permission.name()).collect::<Vec<_>>().join(",");
             [rule.collection.clone(), rule.prefix.clone(), allow]
         });
         let nothing = rules.is_empty().then(|| ["", "", "none"].map(str::to_owned));

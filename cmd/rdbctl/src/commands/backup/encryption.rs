@@ -37,7 +37,7 @@ impl EncryptionArgs {
     pub(super) fn resolve(&self) -> Result<Encryption, archive::Error> {
         let variable = std::env::var_os("RDB_BACKUP_RECIPIENTS").unwrap_or_default();
         let variable = variable.to_string_lossy();
-        let mut keys = Vec::from_iter(self.recipient.iter().map(String::as_str));
+        let mut keys: Vec<_> = self.recipient.iter().map(String::as_str).collect();
         if keys.is_empty() && !self.unencrypted {
             // `startupDev.sh` takes `off` for none.
             keys.extend(variable.split(',').filter(|key| !matches!(key.trim(), "" | "off")));

@@ -181,7 +181,8 @@ impl BenchArgs {
 
 fn span(text: &str) -> Result<Range<Duration>, String> {
     let ends = text.split_once("..").ok_or("expected a range such as 100ms..500ms")?;
-    let (from, to) = (duration(ends.0)?, duration(ends.1)?);
+    let from = duration(ends.0)?;
+    let to = duration(ends.1)?;
     if from >= to {
         return Err("the start of the range must be less than its end".to_owned());
     }

@@ -62,7 +62,8 @@ pub(super) fn render<F>(bench: &BenchArgs, ran: &RunResult<F>, format: OutputFor
 
 fn headline(bench: &BenchArgs, elapsed: Duration) -> String {
     let BenchArgs { clients, keys, value_bytes, .. } = bench;
-    let (seconds, workload) = (elapsed.as_secs_f64(), value::name(bench.workload));
+    let seconds = elapsed.as_secs_f64();
+    let workload = value::name(bench.workload);
     let pace = match (bench.rate, &bench.think) {
         (Some(rate), _) => format!(", {rate} calls a second"),
         (None, Some(think)) => format!(" that think for {think:?}"),

@@ -32,8 +32,8 @@ pub(super) async fn write_first(
     collection: &str,
     bytes: usize,
 ) -> Result<(), Error> {
-    let (action, value_bytes) = (Action::Put, bytes);
-    let first = Operation { action, collection: 0, row: 0, value_bytes, draft: 0 };
+    let first =
+        Operation { action: Action::Put, collection: 0, row: 0, value_bytes: bytes, draft: 0 };
     client.put(collection, &first.key(), &first.value()).await.map(drop)
 }
 
@@ -65,7 +65,8 @@ impl Connection for Rows {
         let collections = &self.collections;
         let collection = collections.get(operation.collection as usize).or(collections.first());
         let collection = collection.map_or("", String::as_str);
-        let (client, key) = (&self.client, operation.key());
+        let client = &self.client;
+        let key = operation.key();
         let done = match operation.action {
             Action::Put => client.put(collection, &key, &operation.value()).await.map(drop),
             Action::Append => client.append(collection, &key, &operation.value()).await.map(drop),

@@ -185,7 +185,7 @@ impl<'a> CollectionRestore<'a> {
     async fn confirm_overwrite(&mut self) -> Result<(), CommandError> {
         let mut pass = self.saved.pass();
         while let Some(rows) = pass.next_rows().await? {
-            let records = Vec::from_iter(rows.iter().filter_map(|saved| self.record(saved)));
+            let records: Vec<_> = rows.iter().filter_map(|saved| self.record(saved)).collect();
             self.replaced += match self.count_existing(&records).await {
                 // A role that may only write must assume the worst.
                 Err(Error::Rejected { status: 401 | 403, .. }) => records.len() as u64,
@@ -243,7 +243,7 @@ impl<'a> CollectionRestore<'a> {
         let mut pass = self.saved.pass();
         while let Some(rows) = pass.next_rows().await? {
             let lasting = rows.into_iter().filter(|saved| saved.expiry_ms.is_none());
-            let rows = Vec::from_iter(lasting.map(|saved| saved.row));
+            let rows: Vec<_> = lasting.map(|saved| saved.row).collect();
             load.add_rows(&rows).await?;
             self.restored += rows.len() as u64;
             self.show_progress();
@@ -262,7 +262,8 @@ impl<'a> CollectionRestore<'a> {
         while let Some(mut rows) = pass.next_rows().await? {
             rows.retain(|saved| !has_loaded || saved.expiry_ms.is_some());
             for window in rows.chunks(WINDOW_ROWS_MAX) {
-                let records = Vec::from_iter(window.iter().filter_map(|saved| self.record(saved)));
+                let records: Vec<_> =
+                    window.iter().filter_map(|saved| self.record(saved)).collect();
                 let existing = if !self.args.dry_run {
                     writer.put(&records, |_, _| {}).await?
                 } else if self.kind == TargetKind::Existing && self.args.missing {

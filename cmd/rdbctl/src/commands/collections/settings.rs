@@ -58,10 +58,10 @@ impl SettingFlags {
             return Ok(History::disabled());
         }
         let mut history = History::kept();
-        if let Some(bytes) = self.max_bytes.or(current.map(|it| it.max_bytes)) {
+        if let Some(bytes) = self.max_bytes.or(current.map(|limits| limits.max_bytes)) {
             history = history.max_bytes(bytes);
         }
-        let current_age = current.map(|it| Age(it.max_age_ms.map(Duration::from_millis)));
+        let current_age = current.map(|limits| Age(limits.max_age_ms.map(Duration::from_millis)));
         if let Some(Age(age)) = self.max_age.or(current_age) {
             history = history.max_age(age);
         }
@@ -70,25 +70,31 @@ impl SettingFlags {
 }
 
 /// Formats a collection's settings and size, one per line.
-pub(super) fn show(it: &Collection, format: OutputFormat) -> String {
+pub(super) fn show(collection: &Collection, format: OutputFormat) -> String {
     let bytes = |bytes| size::shown(bytes, format);
     let age = |ms| cli::duration::format(Duration::from_millis(ms));
     let number = |number: Option<u64>| number.map(|number| number.to_string());
     let fields = [
-        ("name", Some(it.name.clone())),
-        ("layout", Some(it.layout.name().to_owned())),
-        ("rows", Some(it.rows.to_string())),
-        ("size", Some(bytes(it.bytes))),
-        ("quota", it.quota.map(|usage| bytes(usage.max_bytes))),
-        ("quota used", it.quota.map(|usage| bytes(usage.used_bytes))),
-        ("quota exceeded", it.quota.filter(|usage| usage.exceeded).map(|_| "yes".to_owned())),
-        ("revision", number(it.revision)),
-        ("oldest revision", number(it.oldest_revision)),
-        ("leases", number(it.leases)),
-        ("history", Some(if it.history.is_some() { "on" } else { "off" }.to_owned())),
-        ("history size", Some(bytes(it.history_bytes))),
-        ("history max size", it.history.map(|limits| bytes(limits.max_bytes))),
-        ("history max age", it.history.map(|it| it.max_age_ms.map_or("none".to_owned(), age))),
+        ("name", Some(collection.name.clone())),
+        ("layout", Some(collection.layout.name().to_owned())),
+        ("rows", Some(collection.rows.to_string())),
+        ("size", Some(bytes(collection.bytes))),
+        ("quota", collection.quota.map(|usage| bytes(usage.max_bytes))),
+        ("quota used", collection.quota.map(|usage| bytes(usage.used_bytes))),
+        (
+            "quota exceeded",
+            collection.quota.filter(|usage| usage.exceeded).map(|_| "yes".to_owned()),
+        ),
+        ("revision", number(collection.revision)),
+        ("oldest revision", number(collection.oldest_revision)),
+        ("leases", number(collection.leases)),
+        ("history", Some(if collection.history.is_some() { "on" } else { "off" }.to_owned())),
+        ("history size", Some(bytes(collection.history_bytes))),
+        ("history max size", collection.history.map(|limits| bytes(limits.max_bytes))),
+        (
+            "history max age",
+            collection.history.map(|limits| limits.max_age_ms.map_or("none".to_owned(), age)),
+        ),
     ];
     let mut table = Table::new(["FIELD", "VALUE"]);
     for (name, value) in fields.into_iter().filter_map(|(name, value)| Some((name, value?))) {
@@ -97,7 +103,7 @@ pub(super) fn show(it: &Collection, format: OutputFormat) -> String {
     match format {
         OutputFormat::Table => table.aligned(),
         OutputFormat::Plain => table.plain(),
-        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(it)),
+        OutputFormat::Json | OutputFormat::Ndjson => format!("{}\n", json!(collection)),
     }
 }
 

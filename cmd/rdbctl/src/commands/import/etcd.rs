@@ -230,18 +230,20 @@ impl Migration {
     }
 
     async fn copy(&mut self, target: &BulkLoad<'_>, all: &Inventory) -> Result<(), CommandError> {
-        let leases = Vec::from_iter(all.leases.iter().map(|(id, lease)| (*id, lease.ttl)));
+        let leases: Vec<_> = all.leases.iter().map(|(id, lease)| (*id, lease.ttl)).collect();
         target.add_leases(&leases).await?;
-        let (mut pass, mut stored) = (self.source.pass(), 0);
+        let mut pass = self.source.pass();
+        let mut stored = 0;
         while let Some(rows) = pass.next().await? {
             target.add_rows(&rows).await?;
             stored += rows.len() as u64;
             self.progress.count(|| format!("imported {stored} of {} rows", all.rows));
         }
-        match (pass.finish().await?, stored) == (all.revision, all.rows) {
-            true => Ok(()),
-            false => Err(server::changed("its keys differ between two reads")),
+        let revision = pass.finish().await?;
+        if revision != all.revision || stored != all.rows {
+            return Err(server::changed("its keys differ between two reads"));
         }
+        Ok(())
     }
 }
 

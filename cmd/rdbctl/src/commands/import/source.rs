@@ -91,9 +91,10 @@ impl Source {
         let name = if is_stdin { "stdin".to_owned() } else { path.display().to_string() };
         // Opening a named pipe waits for its writer.
         let opened = blocking(move || -> io::Result<_> {
-            let mut file = match is_stdin {
-                true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
-                false => File::open(path)?,
+            let mut file = if is_stdin {
+                File::from(io::stdin().as_fd().try_clone_to_owned()?)
+            } else {
+                File::open(path)?
             };
             let start = file.metadata()?.is_file().then(|| file.stream_position()).transpose()?;
             let head = Head::read(&file);
@@ -105,8 +106,15 @@ impl Source {
                 "give the path of a file, or `-` for stdin",
             )
         })?;
-        let (options, skip, is_dry_run) = (args.options.clone(), args.skip, args.dry_run);
-        Ok(Self { name, file, start, head, options, skip, is_dry_run })
+        Ok(Self {
+            name,
+            file,
+            start,
+            head,
+            options: args.options.clone(),
+            skip: args.skip,
+            is_dry_run: args.dry_run,
+        })
     }
 
     /// The name of the input in messages.
@@ -148,7 +156,8 @@ impl Source {
 
     /// Starts a pass, which fails at a value of more than `limit` bytes.
     pub(super) fn scan(&self, limit: usize) -> Scan {
-        let (source, (sender, batches)) = (self.clone(), mpsc::channel(1));
+        let source = self.clone();
+        let (sender, batches) = mpsc::channel(1);
         Scan { batches, thread: thread::spawn(move || source.send_batches(limit, &sender)) }
     }
 
@@ -158,8 +167,11 @@ impl Source {
         to: &mpsc::Sender<Vec<Record>>,
     ) -> Result<Summary, CommandError> {
         let from = self.reader()?;
-        let (mut batch, mut bytes, mut rows) = (Vec::new(), 0, 0_u64);
-        let (mut check, mut is_over_limit) = (CollectionCheck::default(), false);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut rows = 0_u64;
+        let mut check = CollectionCheck::default();
+        let mut is_over_limit = false;
         let take = &mut |record: Record| {
             check.see(&record, &self.options);
             rows += 1;
@@ -168,7 +180,8 @@ impl Source {
             }
             if record.value.len() > limit {
                 is_over_limit = true;
-                let (key, size) = (escape_field(&record.key), record.value.len());
+                let key = escape_field(&record.key);
+                let size = record.value.len();
                 return Err(format!(
                     "the value of `{key}` has {size} bytes, and the cluster allows {limit}"
                 ));
@@ -225,14 +238,15 @@ impl Source {
         if self.is_file() || self.is_dry_run || self.options.collection.is_none() {
             return Ok(Box::new(file));
         }
-        let (mut held, mut check) =
-            (SpooledTempFile::new(HELD_IN_MEMORY_BYTES), CollectionCheck::default());
+        let mut held = SpooledTempFile::new(HELD_IN_MEMORY_BYTES);
+        let mut check = CollectionCheck::default();
         let take = &mut |record: Record| {
             check.see(&record, &self.options);
             if check.applies { Err(String::new()) } else { Ok(()) }
         };
         let mut sink = Sink::new(&self.options, take);
-        let (result, format) = (sink.read(Tee { from: &mut file, copy: &mut held }), sink.format);
+        let result = sink.read(Tee { from: &mut file, copy: &mut held });
+        let format = sink.format;
         if !check.applies {
             result.map_err(|cause| self.invalid(format, &cause))?;
             check.finish(self)?;
@@ -242,7 +256,8 @@ impl Source {
     }
 
     fn invalid(&self, format: Option<InputFormat>, cause: &str) -> CommandError {
-        let format = format.map(|it| format!(", read as {}", it.description())).unwrap_or_default();
+        let format =
+            format.map(|format| format!(", read as {}", format.description())).unwrap_or_default();
         usage(
             format!("{}{format}: {cause}", self.name),
             "`rdbctl import --help` describes the formats",

@@ -174,7 +174,7 @@ impl Deletion<'_> {
             let page = scan.cursor(cursor.as_deref()).page().await?;
             let started = Instant::now();
             let deletes = page.rows.into_iter().map(|row| stream.delete(self.collection, row.key));
-            let mut deletes = FuturesUnordered::from_iter(deletes);
+            let mut deletes: FuturesUnordered<_> = deletes.collect();
             let mut no_space = None;
             while let Some(found) = deletes.next().await {
                 match found {

@@ -101,7 +101,7 @@ pub(super) fn many(rows: &[PrintedRow], cursor: Option<&str>, format: OutputForm
             table.aligned()
         }
         OutputFormat::Plain => cells.map(|row| plain_line(&row)).collect(),
-        OutputFormat::Json => line(json!({"rows": Vec::from_iter(objects), "cursor": cursor})),
+        OutputFormat::Json => line(json!({"rows": objects.collect::<Vec<_>>(), "cursor": cursor})),
         OutputFormat::Ndjson => objects.map(line).collect(),
     }
 }
@@ -131,7 +131,7 @@ pub(super) fn items(items: &[Item], cursor: Option<&str>, format: OutputFormat) 
             table.aligned()
         }
         OutputFormat::Plain => items.iter().map(|item| plain_line(&[&item.name])).collect(),
-        OutputFormat::Json => line(json!({"items": Vec::from_iter(objects), "cursor": cursor})),
+        OutputFormat::Json => line(json!({"items": objects.collect::<Vec<_>>(), "cursor": cursor})),
         OutputFormat::Ndjson => objects.map(line).collect(),
     }
 }

@@ -173,7 +173,7 @@ pub(super) async fn list(connection: &Connection, args: &ListArgs) -> Result<Out
         let rows =
             page.rows.into_iter().map(|row| Item { name: row.key, version: Some(row.version) });
         let prefixes = page.prefixes.into_iter().map(|name| Item { name, version: None });
-        let mut all = Vec::from_iter(rows.chain(prefixes));
+        let mut all: Vec<_> = rows.chain(prefixes).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok((all, page.cursor))
     };
@@ -225,7 +225,7 @@ impl<'a> Pager<'a> {
                 let version = revision.is_some().then_some(row.version);
                 PrintedRow { version, ..row.into() }
             });
-            Ok((Vec::from_iter(rows), page.cursor))
+            Ok((rows.collect::<Vec<_>>(), page.cursor))
         };
         self.print(many, read_page).await
     }

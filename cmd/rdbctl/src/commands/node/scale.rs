@@ -129,7 +129,8 @@ async fn prepare(
         Err(CommandError { exit: Exit::Unreachable | Exit::Unavailable, .. }) if from.is_none() => {
             return Ok("warning: no cluster responds, so nothing was drained");
         }
-        result => drop(result?),
+        Err(error) => return Err(error),
+        Ok(_) => {}
     }
 
     let before = report::of_cluster(client, client.diagnose().await).await;

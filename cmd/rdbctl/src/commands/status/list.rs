@@ -92,6 +92,6 @@ fn groups(report: &Report, format: OutputFormat) -> String {
     group_table(report, format).render(format, || report.groups.iter().map(object).collect())
 }
 
-fn object(it: &impl Serialize) -> Value {
-    serde_json::to_value(it).expect("strings and numbers serialize to JSON")
+fn object(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).expect("strings and numbers serialize to JSON")
 }

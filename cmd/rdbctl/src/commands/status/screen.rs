@@ -98,7 +98,8 @@ fn cluster_line(report: &Report) -> String {
         id => escape_field(id),
     };
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
-    let (nodes, groups) = (report.nodes.len(), report.groups.len());
+    let nodes = report.nodes.len();
+    let groups = report.groups.len();
     format!("cluster {id}: {nodes} nodes, {groups} groups, {shards} shards")
 }
 
@@ -159,8 +160,11 @@ fn peer_table(report: &Report) -> Table {
     let mut table = Table::new(["FROM".to_owned()].into_iter().chain(columns));
     for from in report.nodes.iter().filter(|node| !node.peers.is_empty()) {
         let cells = report.nodes.iter().map(|to| {
-            let latency = from.peers.get(&to.name);
-            or_dash(latency.map(|it| format!("{}/{:+}", round_trip_ms(it), it.clock_offset_ms)))
+            let cell = from
+                .peers
+                .get(&to.name)
+                .map(|latency| format!("{}/{:+}", round_trip_ms(latency), latency.clock_offset_ms));
+            or_dash(cell)
         });
         table.add([from.node_id.to_string()].into_iter().chain(cells));
     }
@@ -272,13 +276,16 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
             log_size(node, OutputFormat::Plain),
             free_size(node, OutputFormat::Plain),
         ]);
-        lines.extend(node.state.map(|it| vec!["state".into(), node.name.clone(), it.to_string()]));
+        lines.extend(
+            node.state.map(|state| vec!["state".into(), node.name.clone(), state.to_string()]),
+        );
         if let Some(release) = &node.release {
             lines.push(vec!["release".to_owned(), node.name.clone(), release.clone()]);
         }
         lines.extend(node.controller.then(|| vec!["controller".to_owned(), node.name.clone()]));
         for (peer, latency) in &node.peers {
-            let (from, offset) = (node.name.clone(), latency.clock_offset_ms.to_string());
+            let from = node.name.clone();
+            let offset = latency.clock_offset_ms.to_string();
             lines.push(vec!["peer".to_owned(), from, peer.clone(), round_trip_ms(latency), offset]);
         }
     }
@@ -310,7 +317,8 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
         lines.push(vec!["step".to_owned(), gid.to_string(), action.to_string(), node.clone()]);
     }
     for Transfer { from, to, shards, stage, .. } in &report.transfers {
-        let (from, to) = (from.to_string(), to.to_string());
+        let from = from.to_string();
+        let to = to.to_string();
         lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
     }
     for NodeBackups { to, last, .. } in report.backups.destinations() {

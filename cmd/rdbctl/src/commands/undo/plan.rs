@@ -95,7 +95,7 @@ impl UndoPlan {
     /// units, so that a moved value loses its new key only once it is back under its old one.
     pub(super) fn schedule(&mut self) -> [Vec<KeyId>; 2] {
         self.units.flatten();
-        let mut order = Vec::from_iter(self.keys.ids());
+        let mut order: Vec<_> = self.keys.ids().collect();
         order.sort_by_cached_key(|id| self.units.of(*id));
 
         let bytes_max = size::request_bytes_max(self.scope.value_bytes_max);
@@ -187,7 +187,7 @@ impl UndoPlan {
 
     /// Returns a few of the keys that have this outcome.
     pub(super) fn examples(&mut self, outcome: UndoOutcome) -> Vec<Bytes> {
-        let ids = Vec::from_iter(self.with_outcome(outcome).take(EXAMPLES_MAX));
+        let ids: Vec<_> = self.with_outcome(outcome).take(EXAMPLES_MAX).collect();
         ids.into_iter().filter_map(|id| Some(self.keys.old_row(id).ok()?.key)).collect()
     }
 

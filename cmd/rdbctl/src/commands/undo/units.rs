@@ -35,7 +35,8 @@ impl Units {
 
     /// Makes every later lookup a single step.
     pub(super) fn flatten(&mut self) {
-        for key in Vec::from_iter(self.parents.keys().copied()) {
+        let keys: Vec<_> = self.parents.keys().copied().collect();
+        for key in keys {
             self.parents.insert(key, self.of(key));
         }
     }

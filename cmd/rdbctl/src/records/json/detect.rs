@@ -147,7 +147,7 @@ impl<'de> Visitor<'de> for &mut Outline {
         while let Some(name) = object.next_key::<String>()? {
             let value = object.next_value::<&RawValue>();
             // The name counts even if the sample ends inside its value.
-            self.fields.add(&name, value.as_ref().map_or("", |it| it.get()).into());
+            self.fields.add(&name, value.as_ref().map_or("", |raw| raw.get()).into());
             let json = value?.get();
             self.wraps_rows = self.wraps_rows || is_list_of_rows(json);
         }

@@ -67,7 +67,9 @@ impl Fields {
             .chain(CONSUL_EXPORT);
         match known.find(|known| known.eq_ignore_ascii_case(name)) {
             Some(name) if self.json(name).is_none() => self.known.push((name, json)),
-            Some(name) => _ = self.repeated.insert(name),
+            Some(name) => {
+                self.repeated.insert(name);
+            }
             None => {}
         }
     }
@@ -102,7 +104,8 @@ impl Fields {
     pub(super) fn etcd_revisions(&self) -> Option<(u64, Lineage)> {
         let number = |name| self.text(name).ok()??.parse::<u64>().ok();
         let lease = self.text("lease").ok()?.map_or(Ok(0), |id| id.parse::<i64>()).ok()?;
-        let (created, writes) = (number("create_revision")?, number("version")?);
+        let created = number("create_revision")?;
+        let writes = number("version")?;
         let lease = LeaseId::new(lease.cast_unsigned());
         Some((number("mod_revision")?, Lineage { created, writes, lease }))
     }
@@ -123,9 +126,10 @@ impl Fields {
             return Shape::Row;
         }
         let names = self.known.iter().map(|(name, _)| *name);
-        match names.take(3).eq(CONSUL_EXPORT.into_iter().take(3)) || self.has("modifyindex") {
-            true => Shape::Consul,
-            false => Shape::MaybeConsul,
+        if names.take(3).eq(CONSUL_EXPORT.into_iter().take(3)) || self.has("modifyindex") {
+            Shape::Consul
+        } else {
+            Shape::MaybeConsul
         }
     }
 }

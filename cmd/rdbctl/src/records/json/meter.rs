@@ -40,7 +40,8 @@ impl Meter {
 
 impl<R: Read> Read for Metered<'_, R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        let (read, Meter { line, row }) = (self.from.read(to)?, self.meter);
+        let read = self.from.read(to)?;
+        let Meter { line, row } = self.meter;
         let (bytes, mut escapes) = row.get();
         for byte in to.split_at(read).0 {
             match byte {

@@ -63,7 +63,8 @@ pub(super) fn wanted(options: &CsvOptions) -> (String, Option<String>) {
 pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<HeaderStart> {
     let (key, value) = wanted(options);
     let is_header = |row: &Row| {
-        let has = |name: &String| row.cells.iter().any(|it| Column::of(&it.bytes).name == *name);
+        let has =
+            |name: &String| row.cells.iter().any(|cell| Column::of(&cell.bytes).name == *name);
         row.cells.len() > 1 && has(&key) && value.as_ref().is_none_or(has)
     };
     let with = |separator| {
@@ -88,9 +89,9 @@ pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<HeaderS
 impl Layout {
     pub(super) fn of(header: &Row, sink: &mut Sink<'_>) -> Result<Self, String> {
         let options = &sink.options.csv;
-        let columns = Vec::from_iter(header.cells.iter().map(|cell| Column::of(&cell.bytes)));
+        let columns: Vec<_> = header.cells.iter().map(|cell| Column::of(&cell.bytes)).collect();
         let find = |name: &str| {
-            let mut places = columns.iter().enumerate().filter(|(_, it)| it.name == name);
+            let mut places = columns.iter().enumerate().filter(|(_, column)| column.name == name);
             match (places.next(), places.next()) {
                 (first, None) => Ok(first.map(|(place, _)| place)),
                 _ => Err(format!("the header has the column {} twice", quoted(name))),
@@ -99,13 +100,17 @@ impl Layout {
         let require =
             |name: &str| find(name)?.ok_or(format!("there is no column {}", quoted(name)));
         let (key, value) = wanted(options);
-        let (key, value) = (require(&key)?, value.as_deref().map(require).transpose()?);
+        let key = require(&key)?;
+        let value = value.as_deref().map(require).transpose()?;
         // A column that holds keys or values has no second meaning.
         let special = |name| match value {
-            Some(value) => find(name).map(|it| it.filter(|place| ![key, value].contains(place))),
+            Some(value) => {
+                find(name).map(|found| found.filter(|place| ![key, value].contains(place)))
+            }
             None => Ok(None),
         };
-        let (collection, encoding) = (special("collection")?, special("encoding")?);
+        let collection = special("collection")?;
+        let encoding = special("encoding")?;
         if value.is_none() {
             if !options.whole_row && find("value")?.is_some() {
                 return Err("the value could be the column \"value\" or the whole row: \
@@ -117,7 +122,8 @@ impl Layout {
             }
         }
         let mut titles = BTreeSet::new();
-        for (place, column) in columns.iter().enumerate().filter(|(_, it)| !it.name.is_empty()) {
+        let named = columns.iter().enumerate().filter(|(_, column)| !column.name.is_empty());
+        for (place, column) in named {
             if value.is_none() && !titles.insert(&column.title) {
                 return Err(format!("the header has the column {} twice", quoted(&column.title)));
             }
@@ -136,7 +142,7 @@ impl Layout {
             return Ok(());
         }
         let is_named =
-            |place| self.columns.get(place).is_some_and(|it: &Column| !it.name.is_empty());
+            |place| self.columns.get(place).is_some_and(|column: &Column| !column.name.is_empty());
         let first = (0..self.columns.len()).position(is_named).unwrap_or(0);
         for (place, cell) in row.cells.iter().enumerate() {
             if cell.is_blank() || is_named(place) || place == self.key {

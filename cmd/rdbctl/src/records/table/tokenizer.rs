@@ -92,7 +92,8 @@ impl<R: BufRead> Tokenizer<R> {
 
     /// Reads a cell from after its opening quote.
     fn quoted(&mut self) -> Result<Vec<u8>, String> {
-        let (mut cell, start) = (Vec::new(), self.line);
+        let mut cell = Vec::new();
+        let start = self.line;
         self.open_quote = Some(start);
         loop {
             self.read_until(QUOTE, &mut cell)?;
@@ -120,7 +121,7 @@ impl<R: BufRead> Tokenizer<R> {
     fn read_until(&mut self, stop: u8, cell: &mut Vec<u8>) -> Result<(), String> {
         loop {
             let buffer = self.buffer()?;
-            let end = buffer.iter().position(|it| *it == stop || matches!(it, b'\n' | b'\r'));
+            let end = buffer.iter().position(|byte| *byte == stop || matches!(byte, b'\n' | b'\r'));
             let (text, _) = buffer.split_at(end.unwrap_or(buffer.len()));
             cell.extend_from_slice(text);
             let length = text.len();

@@ -52,7 +52,9 @@ impl DumpPages<'_> {
                 usage(format!("{}: the key {key} has no valid revisions", self.name), HOW)
             })?;
             let mut row = Row::new(key, value, version);
-            (row.created, row.writes, row.lease) = (lineage.created, lineage.writes, lineage.lease);
+            row.created = lineage.created;
+            row.writes = lineage.writes;
+            row.lease = lineage.lease;
             Ok(row)
         });
         rows.collect::<Result<_, _>>().map(Some)

@@ -62,7 +62,8 @@ impl Inventory {
             ));
         }
         if row.value.len() > value_bytes_max {
-            let (key, size) = (key(), row.value.len());
+            let key = key();
+            let size = row.value.len();
             return Err(over_limit(
                 format!("the value of {key} has {size} bytes, and rdb allows {value_bytes_max}"),
                 "raise limits.value_bytes_max on every node, or delete that key in etcd",
@@ -98,7 +99,8 @@ impl Inventory {
                 )
             })?;
             if !LEASE_TTL_MS.contains(&millis(ttl)) {
-                let (least, most) = (LEASE_TTL_MS.start() / 1000, LEASE_TTL_MS.end() / 1000);
+                let least = LEASE_TTL_MS.start() / 1000;
+                let most = LEASE_TTL_MS.end() / 1000;
                 let message = format!("--lease-ttl must be from {least}s to {most}s");
                 return Err(usage(message, "use the longest TTL that etcd's clients grant"));
             }

@@ -85,8 +85,13 @@ impl Server {
             return Err(usage("--lease-ttl only applies to a dump".to_owned(), hint));
         }
         let connection = Arc::new(EtcdConnection::open(url, flags, timeout).await?);
-        let (leases, renewals) = (BTreeMap::new(), JoinSet::new());
-        Ok(Self { connection, revision: 0, leases, is_dry_run: false, renewals })
+        Ok(Self {
+            connection,
+            revision: 0,
+            leases: BTreeMap::new(),
+            is_dry_run: false,
+            renewals: JoinSet::new(),
+        })
     }
 
     /// Reads the leases, starts renewing them, and then picks the revision to copy.
@@ -165,7 +170,7 @@ impl ServerPages<'_> {
         let RangeResponse { header, kvs, more, .. } = self.fetch(start).await?;
         self.server.check_revision(header.unwrap_or_default().revision)?;
         self.start = kvs.last().filter(|_| more).map(|last| [&last.key, &[0][..]].concat().into());
-        let bytes: usize = kvs.iter().map(|it| it.key.len() + it.value.len()).sum();
+        let bytes: usize = kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
         let fitting = PAGE_BYTES * kvs.len() / bytes.max(1);
         self.limit = fitting.min(2 * self.limit).clamp(1, PAGE_KEYS_MAX);
         Ok(Some(kvs.into_iter().map(row).collect()))
@@ -219,13 +224,13 @@ pub(super) fn row(from: KeyValue) -> Row {
 /// Renews each lease after a third of its TTL. A failed renewal is repeated in the next round; if
 /// the lease expires meanwhile, the import notices the new revision.
 async fn keep_renewing(connection: Arc<EtcdConnection>, leases: BTreeMap<LeaseId, Duration>) {
-    let mut renewed = BTreeMap::from_iter(leases.keys().map(|id| (*id, Instant::now())));
+    let mut renewed: BTreeMap<_, _> = leases.keys().map(|id| (*id, Instant::now())).collect();
     loop {
         sleep(RENEWAL_INTERVAL).await;
         let now = Instant::now();
         let due =
             renewed.iter().zip(leases.values()).filter(|((_, at), ttl)| now - **at > **ttl / 3);
-        let due = Vec::from_iter(due.map(|((id, _), _)| *id));
+        let due: Vec<_> = due.map(|((id, _), _)| *id).collect();
         if connection.renew(&due).await.is_ok() {
             renewed.extend(due.into_iter().map(|id| (id, now)));
         }

@@ -70,7 +70,7 @@ fn obstacle(report: &Report, args: &ScaleArgs) -> Option<String> {
     }
 
     let stays = |node: &&NodeHealth| args.number(&node.name).is_some_and(|number| number < args.to);
-    let mut staying = Vec::from_iter(report.nodes.iter().filter(stays));
+    let mut staying: Vec<_> = report.nodes.iter().filter(stays).collect();
     staying.sort_by_key(|node| args.number(&node.name));
     let (_restarts_first, others) = staying.split_last()?;
     others.iter().find_map(|node| why_down(node, others, report))

@@ -100,7 +100,8 @@ impl EtcdConnection {
     ) -> Result<BTreeMap<LeaseId, Duration>, Status> {
         let send = |request: Request<Vec<LeaseKeepAliveRequest>>| async move {
             let opened = self.leases().lease_keep_alive(request.map(stream::iter)).await?;
-            let (mut responses, mut alive) = (opened.into_inner(), Vec::new());
+            let mut responses = opened.into_inner();
+            let mut alive = Vec::new();
             while let Some(renewed) = responses.message().await? {
                 let id = LeaseId::new(renewed.id.cast_unsigned()).filter(|_| renewed.ttl > 0);
                 alive.extend(id.map(|id| (id, seconds(renewed.ttl))));
@@ -169,7 +170,9 @@ impl EtcdConnection {
         let cause = iter::successors(status.source(), |&error| error.source()).last();
         let text = cause.map_or_else(|| status.message().to_owned(), ToString::to_string);
         let is_denied = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
-            || ["user name is empty", "authentication failed"].iter().any(|it| text.contains(it));
+            || ["user name is empty", "authentication failed"]
+                .iter()
+                .any(|phrase| text.contains(phrase));
         let (exit, hint) = match status.code() {
             _ if is_denied => (
                 Exit::Denied,
