@@ -323,29 +323,29 @@ mod tests {
 
     use super::*;
 
-    fn of(error: Error) -> CommandError {
+    fn write_error(error: Error) -> CommandError {
         CommandError::from_client(&error, RequestKind::Write("k1"))
     }
 
     fn rejected(status: u16, code: &str) -> Exit {
         let message = "no".to_owned();
-        of(Error::Rejected { status, code: code.to_owned(), message }).exit
+        write_error(Error::Rejected { status, code: code.to_owned(), message }).exit
     }
 
     fn not_applied(code: &str, message: &str) -> CommandError {
-        of(Error::NotApplied { code: code.to_owned(), message: message.to_owned() })
+        write_error(Error::NotApplied { code: code.to_owned(), message: message.to_owned() })
     }
 
     #[test]
     fn a_failure_is_two_lines() {
         let present = Row { key: "k".to_owned(), value: None, version: Some(7) };
         assert_eq!(
-            of(Error::Conflict { present: Some(present) }).to_string(),
+            write_error(Error::Conflict { present: Some(present) }).to_string(),
             "error: the condition does not hold; nothing changed\n\
              hint: the row is now at version 7; read it again, then use --if-version"
         );
         assert_eq!(
-            of(Error::Conflict { present: None }).hint,
+            write_error(Error::Conflict { present: None }).hint,
             "the row does not exist; `put --if-absent` creates it"
         );
     }
@@ -355,13 +355,13 @@ mod tests {
         let unknown =
             Error::Unknown { code: "no_answer".to_owned(), message: "timed out".to_owned() };
         assert_eq!(
-            of(unknown).to_string(),
+            write_error(unknown).to_string(),
             "error: outcome unknown (no_answer): timed out\n\
              hint: repeat the command with --idempotency-key k1 within 10 minutes, \
              and it is applied at most once"
         );
         let garbled = Error::Garbled { message: "no JSON".to_owned() };
-        assert_eq!(of(garbled.clone()).exit, Exit::Unknown);
+        assert_eq!(write_error(garbled.clone()).exit, Exit::Unknown);
         assert_eq!(CommandError::from_client(&garbled, RequestKind::Read).exit, Exit::Failure);
     }
 

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | the process | [`run`], `runtime`, `signals`, [`exit`] |
 //! | arguments | [`flags`] (global ones), `value` (parsers), `input`, `selection`, `confirm` |
-//! | guidance | `help`, `habits` (hints for users of other tools), `missing` (collections) |
+//! | guidance | `help`, `hints` (for users of other tools), `missing` (collections) |
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
 //! | running a program under a lock | `job` |
@@ -32,8 +32,8 @@ mod escape;
 pub mod exit;
 pub mod flags;
 mod follow;
-mod habits;
 mod help;
+mod hints;
 mod idempotency;
 mod input;
 mod job;

@@ -102,7 +102,7 @@ impl<'s> Sink<'s> {
 
     /// Reads the whole input. An error names the line and the cause.
     pub fn read(&mut self, from: impl Read) -> Result<(), String> {
-        let mut sample = Sample::of(from, self.options.charset)?;
+        let mut sample = Sample::new(from, self.options.charset)?;
         if sample.is_complete() && sample.bytes().trim_ascii().is_empty() {
             self.note("the input is empty");
             return Ok(());

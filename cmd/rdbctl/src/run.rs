@@ -11,7 +11,7 @@ use crate::exit::Exit;
 use crate::flags::Verbosity;
 use crate::job::supervisor;
 use crate::output::{self, Output};
-use crate::{habits, help};
+use crate::{help, hints};
 
 /// Runs the command on this process's command line, and returns the exit code.
 pub fn run() -> Exit {
@@ -27,7 +27,7 @@ pub fn run() -> Exit {
         Err(error) => return print_usage(&root, error),
     };
     let verbosity = cli.global.verbosity();
-    if let Some(error) = habits::redis_set_error(&root, &arguments(), &matches) {
+    if let Some(error) = hints::redis_set_error(&root, &arguments(), &matches) {
         return finish(Err(error), verbosity);
     }
     finish(cli.run(matches), verbosity)
@@ -44,7 +44,7 @@ fn print_usage(root: &Command, mut error: clap::Error) -> Exit {
         let _closed = error.print();
         return Exit::Success;
     }
-    let hint = habits::hint(root, &arguments(), &error);
+    let hint = hints::hint(root, &arguments(), &error);
     if hint.is_some() {
         // clap guesses by spelling, which would contradict the hint.
         error.remove(ContextKind::SuggestedSubcommand);

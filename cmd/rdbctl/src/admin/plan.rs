@@ -42,7 +42,7 @@ impl Description {
     }
 
     /// Describes a change of the node with this name.
-    pub(crate) fn of_node(verb: &'static str, participle: &'static str, name: &str) -> Self {
+    pub(crate) fn for_node(verb: &'static str, participle: &'static str, name: &str) -> Self {
         Self { node: Some(name.to_owned()), ..Self::new(verb, participle, name.to_owned()) }
     }
 

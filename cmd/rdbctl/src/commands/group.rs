@@ -244,22 +244,22 @@ pub(super) fn subject(plan: &Plan) -> String {
 
 /// Returns an error if the group is gone or being removed.
 pub(super) fn removed(overview: &Overview, gid: u32) -> Option<CommandError> {
-    let fate = match state(overview, gid) {
+    let reason = match state(overview, gid) {
         Some(GroupState::Leaving | GroupState::Closing) => "is being removed by a later operation",
         None => "is gone: it was removed, or replaced by another because it could not form",
         Some(_) => return None,
     };
-    Some(conflict(gid, fate))
+    Some(conflict(gid, reason))
 }
 
 fn state(overview: &Overview, gid: u32) -> Option<GroupState> {
     overview.groups.iter().find(|group| group.gid == gid).map(|group| group.state)
 }
 
-fn conflict(gid: u32, fate: &str) -> CommandError {
+fn conflict(gid: u32, reason: &str) -> CommandError {
     CommandError {
         exit: Exit::Conflict,
-        message: format!("group {gid} {fate}"),
+        message: format!("group {gid} {reason}"),
         hint: "`rdbctl group list` shows the current state".to_owned(),
     }
 }

@@ -52,7 +52,7 @@ pub(super) async fn run(
     let client = &connection.client;
     let (located, seen) = tokio::join!(Lookup::locate(client, collection, &key), client.statuses());
     let located = located.map_err(read_error)?;
-    let report = report::of(&seen);
+    let report = report::from_statuses(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
     // The stale reads follow the linearizable one, so an older version means that a replica lags.
     let mut held = None;

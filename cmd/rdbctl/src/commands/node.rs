@@ -115,7 +115,7 @@ impl AdminCommand for DrainArgs {
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
-        Description::of_node("drain", "drained", &self.name)
+        Description::for_node("drain", "drained", &self.name)
     }
 
     fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
@@ -132,7 +132,7 @@ impl AdminCommand for UndrainArgs {
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
-        Description::of_node("undrain", "undrained", &self.name)
+        Description::for_node("undrain", "undrained", &self.name)
     }
 
     fn superseded(&self, full: &FullOverview, plan: &Plan) -> Option<CommandError> {
@@ -150,7 +150,7 @@ impl AdminCommand for RemoveNodeArgs {
     }
 
     fn describe(&self, _plan: &Plan) -> Description {
-        Description::of_node("remove", "removed", &self.name)
+        Description::for_node("remove", "removed", &self.name)
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn run(
     if let Some(failure) = all_failed(errors, "no endpoint accepted the snapshot request") {
         return Err(failure);
     }
-    let mut round = Round::of(&requests);
+    let mut round = Round::new(&requests);
     let mut progress = output::progress(connection.verbosity);
     while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
         round.observe(&seen);
@@ -102,7 +102,7 @@ struct Wanted {
 
 impl Round {
     /// Collects the expected snapshots from the endpoints' responses to the request.
-    fn of(requests: &[Asked]) -> Self {
+    fn new(requests: &[Asked]) -> Self {
         let mut round = Self::default();
         for Asked { endpoint, noted } in requests {
             match noted {
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn it_is_over_when_every_group_of_every_node_has_one_that_holds_enough() {
-        let mut round = Round::of(&[accepted("a", &[(0, 5), (1, 9)]), accepted("b", &[(1, 9)])]);
+        let mut round = Round::new(&[accepted("a", &[(0, 5), (1, 9)]), accepted("b", &[(1, 9)])]);
         assert!(!round.is_over());
         round.observe(&[has("a", &[(0, 5), (1, 8)]), has("b", &[(1, 12)])]);
         assert_eq!(round.progress(), "2 of 3 snapshots are complete; missing: group 1 of a");
@@ -292,7 +292,7 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn a_replica_that_has_moved_away_is_not_waited_for() {
-        let mut round = Round::of(&[accepted("a", &[(0, 5), (1, 9)]), accepted("b", &[(1, 9)])]);
+        let mut round = Round::new(&[accepted("a", &[(0, 5), (1, 9)]), accepted("b", &[(1, 9)])]);
         let replicas = vec![Replica::default()];
         let nodes = vec![Node { name: "a".to_owned(), replicas, ..Node::default() }];
         let mut drained = has("a", &[(0, 5)]);
@@ -305,7 +305,7 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn a_pending_snapshot_is_shown_as_dashes_or_nulls() {
-        let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
+        let mut round = Round::new(&[accepted("a", &[(1, 9)])]);
         round.observe(&[has("a", &[(1, 3)])]);
         assert_eq!(round.render(OutputFormat::Plain), "a\t1\t-\t-\t-\n");
         let object = "{\"bytes\":null,\"file\":null,\"group\":1,\"index\":null,\
@@ -315,7 +315,7 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn behind_a_proxy_the_status_of_another_node_proves_nothing() {
-        let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
+        let mut round = Round::new(&[accepted("a", &[(1, 9)])]);
         round.observe(&[has("b", &[(1, 9)])]);
         let (what, hint) = round.shortfall().unwrap();
         let expected =
@@ -330,7 +330,7 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn a_node_that_stops_responding_is_not_mistaken_for_a_proxy() {
-        let mut round = Round::of(&[accepted("a", &[(1, 9)])]);
+        let mut round = Round::new(&[accepted("a", &[(1, 9)])]);
         let message = "timed out".to_owned();
         let status = Err(Error::NotApplied { code: "no_answer".to_owned(), message });
         round.observe(&[has("a", &[(1, 3)])]);
@@ -342,7 +342,7 @@ b     1      12     2.0 KiB  state_12.gz
 
     #[test]
     fn an_endpoint_whose_request_failed_is_named() {
-        let mut round = Round::of(&[accepted("a", &[(1, 9)]), failed("b")]);
+        let mut round = Round::new(&[accepted("a", &[(1, 9)]), failed("b")]);
         round.observe(&[has("a", &[(1, 9)])]);
         assert!(round.is_over());
         let (what, hint) = round.shortfall().unwrap();

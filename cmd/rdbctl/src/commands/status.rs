@@ -53,7 +53,7 @@ pub(super) async fn run(
     if args.refresh.watch {
         let render = async || {
             let report =
-                report::of_cluster(&connection.client, connection.client.diagnose().await).await;
+                report::fetch(&connection.client, connection.client.diagnose().await).await;
             screen::render(&report, &health::problems(&report), format)
         };
         return refresh::repeat(&args.refresh, render).await;
@@ -82,7 +82,7 @@ async fn fetch_report(connection: &Connection) -> Result<Report, CommandError> {
             }
             return Err(failure);
         }
-        let report = report::of_cluster(&connection.client, seen).await;
+        let report = report::fetch(&connection.client, seen).await;
         if is_last || !report.may_miss_a_failure() {
             return Ok(report);
         }

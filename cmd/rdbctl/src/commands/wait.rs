@@ -91,7 +91,7 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
 /// have greeted it again, which `rdbctl status` would report as a problem.
 async fn until_connected(client: &Client) {
     loop {
-        let report = report::of_cluster(client, client.diagnose().await).await;
+        let report = report::fetch(client, client.diagnose().await).await;
         if report.nodes.iter().all(|node| !node.reachable || node.unreachable_from.is_empty()) {
             return;
         }

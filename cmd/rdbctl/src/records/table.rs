@@ -61,7 +61,7 @@ pub(super) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String
         .expect("the bytes before the header are in the sample");
     let mut rows = Tokenizer::new(from, separator, !options.no_quotes, line);
     let header = rows.row()?.expect("the header is in the sample");
-    let layout = Layout::of(&header, sink).map_err(|cause| at_line(line, cause))?;
+    let layout = Layout::from_header(&header, sink).map_err(|cause| at_line(line, cause))?;
     // Two stray quotes can make well-formed CSV, so the first row that spans lines is pointed out.
     let mut is_noted = layout.is_export();
     while let Some(row) = rows.row()? {

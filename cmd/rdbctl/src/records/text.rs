@@ -61,7 +61,7 @@ struct Transcoder<R> {
 struct Broken(String);
 
 impl<'r> Sample<'r> {
-    pub(super) fn of(
+    pub(super) fn new(
         from: impl Read + 'r,
         charset: Option<&'static Encoding>,
     ) -> Result<Self, String> {

@@ -32,7 +32,7 @@ impl GuardedFile {
             sleep(pause).await;
             // Some network file systems cannot tell, but a node's own can.
             let Ok(free_bytes) = free_bytes(&file) else { break };
-            let report = report::of_cluster(client, client.diagnose().await).await;
+            let report = report::fetch(client, client.diagnose().await).await;
             let mut disks = report.nodes.iter().filter_map(|node| node.storage);
             if let Some(min) = free_bytes_min(free_bytes, disks.clone()) {
                 return Self { file, free_bytes_min: Some(min) };

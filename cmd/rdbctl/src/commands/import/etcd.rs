@@ -108,7 +108,7 @@ pub(super) async fn run(
                 "give --from-etcd a URL with its scheme, such as https://etcd1:2379, or a file";
             usage(failure.message, hint)
         })?;
-        EtcdSource::of_file(source, &args.etcd, progress).await
+        EtcdSource::from_file(source, &args.etcd, progress).await
     };
     migrate(global, args, collection(args, argument)?, open).await
 }
@@ -132,7 +132,7 @@ pub(super) async fn run_snapshot(
         ));
     }
     let open =
-        async |progress: &mut Progress| EtcdSource::of_file(source, &args.etcd, progress).await;
+        async |progress: &mut Progress| EtcdSource::from_file(source, &args.etcd, progress).await;
     migrate(global, args, collection(args, None)?, open).await
 }
 
@@ -207,9 +207,9 @@ fn collection(args: &ImportArgs, argument: Option<&Path>) -> Result<String, Comm
 impl Migration {
     async fn validate(&mut self, value_bytes_max: usize) -> Result<Inventory, CommandError> {
         let mut inventory = match &self.source {
-            EtcdSource::Server(server) => Inventory::of_leases(server.leases()),
-            EtcdSource::Snapshot(file) => Inventory::of_leases(file.leases()),
-            EtcdSource::Dump(dump) => Inventory::of_unknown_leases(dump.lease_ttl),
+            EtcdSource::Server(server) => Inventory::with_leases(server.leases()),
+            EtcdSource::Snapshot(file) => Inventory::with_leases(file.leases()),
+            EtcdSource::Dump(dump) => Inventory::for_dump(dump.lease_ttl),
         };
         let mut pass = self.source.pass();
         while let Some(rows) = pass.next().await? {
@@ -248,7 +248,7 @@ impl Migration {
 }
 
 impl EtcdSource {
-    async fn of_file(
+    async fn from_file(
         source: Source,
         flags: &EtcdFlags,
         progress: &mut Progress,

@@ -133,9 +133,9 @@ async fn prepare(
         Ok(_) => {}
     }
 
-    let before = report::of_cluster(client, client.diagnose().await).await;
+    let before = report::fetch(client, client.diagnose().await).await;
     converge(connection, args, Phase::Prepare).await?;
-    let after = report::of_cluster(client, client.diagnose().await).await;
+    let after = report::fetch(client, client.diagnose().await).await;
     for warning in zones::warnings(&before, &after, args) {
         output::note(format_args!("warning: {}", escape_field(&warning)));
     }

@@ -47,7 +47,7 @@ struct NodeSummary<'r> {
 }
 
 impl<'r> NodeSummary<'r> {
-    fn of(node: &'r NodeHealth, report: &Report) -> Self {
+    fn new(node: &'r NodeHealth, report: &Report) -> Self {
         let leads = |leader: &Option<String>| leader.as_deref() == Some(node.name.as_str());
         let led = report.groups.iter().filter(|group| leads(&group.leader));
         let replicas = report.groups.iter().flat_map(|group| &group.replicas);
@@ -59,7 +59,7 @@ impl<'r> NodeSummary<'r> {
 
 /// Formats the nodes, sorted by name.
 fn nodes(report: &Report, format: OutputFormat) -> String {
-    let members: Vec<_> = report.nodes.iter().map(|node| NodeSummary::of(node, report)).collect();
+    let members: Vec<_> = report.nodes.iter().map(|node| NodeSummary::new(node, report)).collect();
     let state = ["NODE", "ID", "READY", "REACHABLE", "LEADS", "LAG", "LOG", "FREE"];
     // Scripts rely on the positions of the plain format's fields.
     let is_table = format == OutputFormat::Table;

@@ -8,7 +8,7 @@ use crate::admin::progress::resharding_left;
 use crate::error::error_reason;
 
 /// Merges statuses that come without diagnostics.
-pub(crate) fn of(seen: &[Seen]) -> Report {
+pub(crate) fn from_statuses(seen: &[Seen]) -> Report {
     diagnosed(seen.iter().map(|seen| (seen.clone(), Diagnostics::default())).collect())
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn diagnosed(responses: Vec<(Seen, Diagnostics)>) -> Report {
 }
 
 /// Merges the endpoints' responses, and fetches the statuses of the other nodes through them.
-pub(crate) async fn of_cluster(client: &Client, responses: Vec<(Seen, Diagnostics)>) -> Report {
+pub(crate) async fn fetch(client: &Client, responses: Vec<(Seen, Diagnostics)>) -> Report {
     let direct = diagnosed(responses.clone());
     if direct.nodes.iter().all(|node| node.ready.is_some() || !node.reachable) {
         return direct;

@@ -81,12 +81,12 @@ fn silent(name: &str) -> Seen {
 }
 
 fn shown(seen: &[Seen], format: OutputFormat) -> String {
-    let report = report::of(seen);
+    let report = report::from_statuses(seen);
     render(&report, &problems(&report), format)
 }
 
 fn problem_texts(seen: &[Seen]) -> Vec<String> {
-    problems(&report::of(seen)).into_iter().map(|problem| problem.what).collect()
+    problems(&report::from_statuses(seen)).into_iter().map(|problem| problem.what).collect()
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn of_two_views_the_higher_term_wins() {
     let mut new = status("b", &NAMES, 50);
     new.groups[1].term = 3;
     new.groups[1].leader = Some("b".to_owned());
-    let report = report::of(&[seen(status("a", &NAMES, 60)), seen(new)]);
+    let report = report::from_statuses(&[seen(status("a", &NAMES, 60)), seen(new)]);
     let group = &report.groups[1];
     assert_eq!(
         (group.leader.as_deref(), group.term, group.committed),
@@ -227,7 +227,7 @@ fn a_missing_leader_is_not_reported_as_a_lost_majority() {
 #[test]
 fn of_sizes_the_leaders_counts_or_else_the_most_that_is_known() {
     let sizes = |seen: &[Seen]| {
-        let group = report::of(seen).groups.remove(1);
+        let group = report::from_statuses(seen).groups.remove(1);
         (group.state_bytes.unwrap(), group.snapshot.unwrap().index)
     };
     let [a, b] = ["a", "b"].map(|name| seen(status(name, &NAMES, 99)));
@@ -278,7 +278,7 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
     let idle = Status { node_id: 3, cluster_id: "c1".to_owned(), ..lost.clone() };
     for (out, reached) in [(lost, vec!["a", "b"]), (idle, NAMES.into())] {
         let all = [status("a", &reached, 99), status("b", &reached, 99), out].map(seen);
-        let report = report::of(&all);
+        let report = report::from_statuses(&all);
         assert_eq!(report.spare(), Some(0));
         let replica = &report.groups[1].replicas[2];
         assert_eq!((replica.up, replica.applied, replica.lag), (false, None, None));
@@ -295,7 +295,10 @@ fn a_node_that_takes_no_part_counts_for_no_group() {
         assert!(missing(&report, Some(2)).is_none());
         // A second node fails.
         let [_, _, out] = all;
-        assert_eq!(report::of(&[seen(status("a", &[], 99)), silent("b"), out]).spare(), None);
+        assert_eq!(
+            report::from_statuses(&[seen(status("a", &[], 99)), silent("b"), out]).spare(),
+            None
+        );
     }
 }
 
@@ -344,7 +347,7 @@ fn two_clusters_are_not_mixed() {
     foreign.cluster_id = "c2".to_owned();
     let all = [seen(status("a", &NAMES, 9)), seen(foreign), seen(status("b", &NAMES, 9))];
     assert_eq!(problem_texts(&all), ["https://c:1 belongs to another cluster: c2"]);
-    assert_eq!(report::of(&all).groups[1].committed, Some(9));
+    assert_eq!(report::from_statuses(&all).groups[1].committed, Some(9));
 }
 
 #[test]
@@ -413,7 +416,7 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     
 1         a       -     -          -        1024    3 of 3             -        -
 ";
     assert_eq!(shown(&seen, OutputFormat::Table), expected);
-    assert_eq!(missing(&report::of(&seen), None), None);
+    assert_eq!(missing(&report::from_statuses(&seen), None), None);
 }
 
 #[test]
@@ -427,7 +430,7 @@ fn a_wiped_node_does_not_count_for_its_old_id_and_may_lag_while_it_copies() {
     let at_risk =
         |gid| format!("group {gid} loses its majority if one of its 2 live replicas fails");
     assert_eq!(problem_texts(&seen), [0, 1].map(at_risk));
-    let report = report::of(&seen);
+    let report = report::from_statuses(&seen);
     assert_eq!(problems(&report)[0].hint, "replicas being replaced: c");
     assert_eq!(missing(&report, None).unwrap(), "1 step left: copy group 1 to c");
     assert_eq!(missing(&report, Some(3)), None);
@@ -440,7 +443,7 @@ fn a_removed_node_is_no_member_whatever_it_believes() {
     newer.nodes.pop();
     let seen = [knowing("a", &newer), knowing("b", &overview()), knowing("d", &overview())];
     assert_eq!(problem_texts(&seen), ["https://d:1 is d, which was removed from the cluster"]);
-    assert_eq!(report::of(&seen).nodes.len(), 3);
+    assert_eq!(report::from_statuses(&seen).nodes.len(), 3);
 }
 
 #[test]
@@ -467,8 +470,8 @@ fn a_group_that_forms_is_no_problem_and_its_shards_are_waited_for() {
     for part in ["\nhealthy; ", "\nshards are moving; ", left, "\n7 (forming) "] {
         assert!(text.contains(part), "{text}");
     }
-    assert_eq!(missing(&report::of(&seen), None).unwrap(), left);
-    assert_eq!(missing(&report::of(&seen), Some(3)), None);
+    assert_eq!(missing(&report::from_statuses(&seen), None).unwrap(), left);
+    assert_eq!(missing(&report::from_statuses(&seen), Some(3)), None);
 }
 
 #[test]
@@ -479,7 +482,10 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     newer.nodes.iter_mut().for_each(|node| node.replicas.truncate(1));
     let seen = [knowing("a", &newer), knowing("b", &overview())];
     assert_eq!(problem_texts(&seen), ["none"]);
-    assert_eq!((report::of(&seen).groups.len(), missing(&report::of(&seen), None)), (1, None));
+    assert_eq!(
+        (report::from_statuses(&seen).groups.len(), missing(&report::from_statuses(&seen), None)),
+        (1, None)
+    );
 }
 
 /// This happens if a removal was accepted just before the group lost its majority.

@@ -61,7 +61,7 @@ impl Batch {
                 return Ok(Some(Self::Large { id, key: row.key.clone(), value, version }));
             }
 
-            steps.push(Step::of(reverts));
+            steps.push(Step::new(reverts));
             free_operations = free_operations.saturating_sub(operations);
             free_bytes = free_bytes.saturating_sub(bytes);
         }
@@ -70,7 +70,7 @@ impl Batch {
 }
 
 impl Step {
-    fn of(reverts: Vec<Revert>) -> Self {
+    fn new(reverts: Vec<Revert>) -> Self {
         let mut txn = Txn::new();
         let mut written = Vec::new();
         for Revert { id, row, version, is_write } in reverts {

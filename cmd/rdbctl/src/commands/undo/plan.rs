@@ -96,10 +96,10 @@ impl UndoPlan {
     pub(super) fn schedule(&mut self) -> [Vec<KeyId>; 2] {
         self.units.flatten();
         let mut order: Vec<_> = self.keys.ids().collect();
-        order.sort_by_cached_key(|id| self.units.of(*id));
+        order.sort_by_cached_key(|id| self.units.find(*id));
 
         let bytes_max = size::request_bytes_max(self.scope.value_bytes_max);
-        for unit in order.chunk_by(|a, b| self.units.of(*a) == self.units.of(*b)) {
+        for unit in order.chunk_by(|a, b| self.units.find(*a) == self.units.find(*b)) {
             let fits = unit.len() <= TXN_OPS_MAX
                 && self.request_bytes(unit) <= bytes_max
                 && self.current_bytes(unit) <= size::CURRENT_BYTES_MAX;
@@ -107,7 +107,7 @@ impl UndoPlan {
                 self.split.extend(unit.first());
             }
         }
-        self.blocked.extend(self.cut_by_prefix.iter().map(|id| self.units.of(*id)));
+        self.blocked.extend(self.cut_by_prefix.iter().map(|id| self.units.find(*id)));
         self.keys.ids().for_each(|id| self.check(id));
 
         let is_last =
@@ -127,7 +127,9 @@ impl UndoPlan {
 
     /// Returns the first keys of a phase that must be in one transaction.
     pub(super) fn first_step<'k>(&self, phase: &'k [KeyId]) -> Option<&'k [KeyId]> {
-        phase.chunk_by(|a, b| self.units.of(*a) == self.units.of(*b) && !self.is_split(*a)).next()
+        phase
+            .chunk_by(|a, b| self.units.find(*a) == self.units.find(*b) && !self.is_split(*a))
+            .next()
     }
 
     pub(super) fn request_bytes(&self, keys: &[KeyId]) -> usize {
@@ -176,7 +178,7 @@ impl UndoPlan {
         self.keys.ids().any(|id| {
             let state = &self.keys[id];
             let has_returned = state.has_later_change && state.outcome == UndoOutcome::Unchanged;
-            let is_blocked = self.is_split(id) && self.blocked.contains(&self.units.of(id));
+            let is_blocked = self.is_split(id) && self.blocked.contains(&self.units.find(id));
             is_blocked && (state.is_reverted || (has_returned && is_held))
         })
     }
@@ -207,14 +209,14 @@ impl UndoPlan {
             outcome => !outcome.is_write(),
         };
         if blocks {
-            self.blocked.insert(self.units.of(id));
+            self.blocked.insert(self.units.find(id));
         }
     }
 
     fn outcome(&self, id: KeyId) -> UndoOutcome {
         let state = &self.keys[id];
         let is_pending = state.outcome.is_write() && !state.is_reverted;
-        if is_pending && self.blocked.contains(&self.units.of(id)) {
+        if is_pending && self.blocked.contains(&self.units.find(id)) {
             UndoOutcome::HeldBack
         } else {
             state.outcome
@@ -226,6 +228,6 @@ impl UndoPlan {
     }
 
     fn is_split(&self, id: KeyId) -> bool {
-        self.split.contains(&self.units.of(id))
+        self.split.contains(&self.units.find(id))
     }
 }

@@ -15,7 +15,8 @@ pub(super) struct Units {
 }
 
 impl Units {
-    pub(super) fn of(&self, mut key: KeyId) -> KeyId {
+    /// Returns the unit of a key.
+    pub(super) fn find(&self, mut key: KeyId) -> KeyId {
         while let Some(parent) = self.parents.get(&key) {
             key = *parent;
         }
@@ -24,7 +25,7 @@ impl Units {
 
     /// Merges the units of these keys.
     pub(super) fn join(&mut self, keys: &[KeyId]) {
-        let Some(unit) = keys.iter().map(|key| self.of(*key)).min() else { return };
+        let Some(unit) = keys.iter().map(|key| self.find(*key)).min() else { return };
         for key in keys {
             let mut next = Some(*key);
             while let Some(member) = next.filter(|member| *member != unit) {
@@ -37,7 +38,7 @@ impl Units {
     pub(super) fn flatten(&mut self) {
         let keys: Vec<_> = self.parents.keys().copied().collect();
         for key in keys {
-            self.parents.insert(key, self.of(key));
+            self.parents.insert(key, self.find(key));
         }
     }
 }

@@ -42,7 +42,7 @@ struct Column {
 }
 
 impl Column {
-    fn of(cell: &[u8]) -> Self {
+    fn parse(cell: &[u8]) -> Self {
         let text = String::from_utf8_lossy(cell);
         let title = text.trim_start_matches('\u{feff}').trim();
         let is_escaped = title.to_ascii_lowercase().ends_with(ESCAPED);
@@ -53,7 +53,7 @@ impl Column {
 
 /// The names of the key column and, unless the value is the whole row, the value column.
 pub(super) fn wanted(options: &CsvOptions) -> (String, Option<String>) {
-    let name = |name: &str| Column::of(name.as_bytes()).name;
+    let name = |name: &str| Column::parse(name.as_bytes()).name;
     let is_whole = options.whole_row || options.key_column.is_some();
     let value = options.value_column.as_deref().or((!is_whole).then_some("value"));
     (name(options.key_column.as_deref().unwrap_or("key")), value.map(name))
@@ -64,7 +64,7 @@ pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<HeaderS
     let (key, value) = wanted(options);
     let is_header = |row: &Row| {
         let has =
-            |name: &String| row.cells.iter().any(|cell| Column::of(&cell.bytes).name == *name);
+            |name: &String| row.cells.iter().any(|cell| Column::parse(&cell.bytes).name == *name);
         row.cells.len() > 1 && has(&key) && value.as_ref().is_none_or(has)
     };
     let with = |separator| {
@@ -87,9 +87,9 @@ pub(super) fn find_header(sample: &[u8], options: &CsvOptions) -> Option<HeaderS
 }
 
 impl Layout {
-    pub(super) fn of(header: &Row, sink: &mut Sink<'_>) -> Result<Self, String> {
+    pub(super) fn from_header(header: &Row, sink: &mut Sink<'_>) -> Result<Self, String> {
         let options = &sink.options.csv;
-        let columns: Vec<_> = header.cells.iter().map(|cell| Column::of(&cell.bytes)).collect();
+        let columns: Vec<_> = header.cells.iter().map(|cell| Column::parse(&cell.bytes)).collect();
         let find = |name: &str| {
             let mut places = columns.iter().enumerate().filter(|(_, column)| column.name == name);
             match (places.next(), places.next()) {
@@ -179,7 +179,7 @@ impl Layout {
     fn is_repeated_header(&self, row: &Row, sink: &mut Sink<'_>) -> bool {
         let mut pairs = row.cells.iter().zip(&self.columns);
         let is_same =
-            |(cell, column): (&Cell, &Column)| Column::of(&cell.bytes).name == column.name;
+            |(cell, column): (&Cell, &Column)| Column::parse(&cell.bytes).name == column.name;
         if row.cells.len() != self.columns.len() || !pairs.all(is_same) {
             return false;
         }

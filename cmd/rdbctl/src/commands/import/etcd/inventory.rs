@@ -39,7 +39,7 @@ pub(super) struct Lease {
 
 impl Inventory {
     /// Starts the inventory of a source that lists its leases.
-    pub(super) fn of_leases(ttls: &BTreeMap<LeaseId, Duration>) -> Self {
+    pub(super) fn with_leases(ttls: &BTreeMap<LeaseId, Duration>) -> Self {
         // etcd's shortest TTL depends on its election timeout, and may be below ours.
         let shortest = Duration::from_millis(*LEASE_TTL_MS.start());
         let leases = ttls.iter().map(|(id, ttl)| (*id, Lease::new(shortest.max(*ttl))));
@@ -47,7 +47,7 @@ impl Inventory {
     }
 
     /// Starts the inventory of a dump, whose leases all get this TTL.
-    pub(super) fn of_unknown_leases(assumed_ttl: Option<Duration>) -> Self {
+    pub(super) fn for_dump(assumed_ttl: Option<Duration>) -> Self {
         Self { is_dump: true, assumed_ttl, ..Self::default() }
     }
 
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_lease_above_the_size_limit_is_named() {
-        let mut inventory = Inventory::of_unknown_leases(Some(Duration::from_secs(5)));
+        let mut inventory = Inventory::for_dump(Some(Duration::from_secs(5)));
         let value = Bytes::from(vec![0; 1 << 20]);
         let failure = (0..64_u8).find_map(|key| {
             let mut row = Row::new(vec![key], value.clone(), 2);
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn rows_that_a_load_would_reject_fail_the_inventory() {
-        let mut inventory = Inventory::of_leases(&BTreeMap::new());
+        let mut inventory = Inventory::with_leases(&BTreeMap::new());
         inventory.add(&Row::new("b", "", 5), 1).unwrap();
         let mut leased = Row::new("c", "", 5);
         leased.lease = LeaseId::new(1);

@@ -33,7 +33,7 @@ pub(super) async fn check(connection: &Connection, args: &ScaleArgs) -> Result<(
             }
             Some(CommandError { exit: Exit::Unreachable | Exit::Unavailable, .. }) => {}
             Some(error) => return Err(error),
-            None => match obstacle(&report::of_cluster(client, seen).await, args) {
+            None => match obstacle(&report::fetch(client, seen).await, args) {
                 None => return Ok(()),
                 reason => last_reason = reason,
             },
