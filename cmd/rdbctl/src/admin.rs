@@ -107,6 +107,7 @@ pub(crate) async fn execute(
     let is_new_group = adds_another_group(&request);
     let kind = if is_new_group { RequestKind::NewGroup } else { RequestKind::Admin };
     let waits = !dry_run && !no_wait;
+
     let mut interrupt = pin!(interrupt());
     let mut submit = pin!(async {
         let is_own_removal = waits && removes_only_endpoint(connection, op).await;
@@ -127,11 +128,13 @@ pub(crate) async fn execute(
         }
         accepted = &mut submit => accepted?,
     };
+
     let plan = &response.plan;
     print_warnings(connection, &response);
     if let Some(gid) = plan.group.filter(|_| is_new_group && !dry_run) {
         output::progress(connection.verbosity).note(&format!("created group {gid}"));
     }
+
     let outcome = async {
         if !waits || *op == AdminOp::BalanceLeaders && plan.handovers.is_empty() {
             return Ok(command.outcome_now(&connection.client, plan).await);
@@ -147,6 +150,7 @@ pub(crate) async fn execute(
         () = interrupt, if !dry_run => Err(unfinished("interrupted")),
         outcome = outcome => outcome,
     };
+
     let Outcome { is_done, note } =
         outcome.map_err(|error| with_new_group(error, command, &response, format))?;
     Ok(Output { note, ..render(command, &response, is_done && !plan.dry_run, format).into() })
@@ -210,6 +214,7 @@ async fn follow<C: AdminCommand>(
     let request = command.request();
     let mut warned = BTreeSet::new();
     let mut last_response = Instant::now();
+
     loop {
         let overview = tokio::select! {
             overview = client.full_overview() => overview,
@@ -219,6 +224,7 @@ async fn follow<C: AdminCommand>(
                 return Ok(Some(note.to_owned()));
             }
         };
+
         match overview {
             Ok(full) if !full.overview.knows(plan) => last_response = Instant::now(),
             Ok(full) => {
@@ -227,14 +233,17 @@ async fn follow<C: AdminCommand>(
                 if let Some(error) = command.superseded(&full, plan) {
                     return Err(error);
                 }
+
                 for warning in obstacles(overview) {
                     if warned.insert(warning.clone()) {
                         progress.note(&warning);
                     }
                 }
+
                 if full.has_done(&request, plan) && command.verify(client, overview).await? {
                     return Ok(None);
                 }
+
                 let left = C::WORK.iter().find_map(|work| work.remaining(overview));
                 let left = left.as_deref().unwrap_or("waiting for the cluster");
                 progress.update(&escape_field(left));
@@ -247,6 +256,7 @@ async fn follow<C: AdminCommand>(
                 progress.update(&what);
             }
         }
+
         sleep(POLL_INTERVAL).await;
     }
 }

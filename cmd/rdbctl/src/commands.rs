@@ -155,6 +155,7 @@ impl Cli {
         if !matches!(self.command, Command::Lock(_)) {
             signals::init();
         }
+
         match self.command {
             Command::Kv(command) => kv::run(context, command),
             Command::Count(args) => block_on(count::run(&context.connect()?, &args)),

@@ -61,15 +61,19 @@ impl Job {
         signals: Signals,
         verbosity: Verbosity,
     ) -> io::Result<Self> {
+        // The tree ignores the children that exist now, so it must precede the supervisor.
         let tree = Tree::new();
+
         let (ours, theirs) = UnixStream::pair()?;
         let mut channel = Channel::new(ours)?;
         // The channel takes the place of stdin, which is inherited under another number.
         let stdin = dup(io::stdin())?;
         let supervisor =
             supervisor::command(theirs).env("RDB_LOCK_TOKEN", token.to_string()).spawn()?;
+
         let needs_witness = platform::signal::CAN_READ_PENDING && platform::current::has_terminal();
         let witness = needs_witness.then(Witness::start).transpose()?;
+
         let start = Start {
             command,
             stdin: stdin.as_raw_fd(),
@@ -78,6 +82,7 @@ impl Job {
             deadline: Deadline::at(deadline),
         };
         channel.send(&Request::Start(start)).await;
+
         Ok(Self {
             supervisor,
             channel,

@@ -107,6 +107,7 @@ impl<'s> Sink<'s> {
             self.note("the input is empty");
             return Ok(());
         }
+
         let format = match self.options.format {
             Some(format) => format,
             None if json::starts(sample.bytes()) => json::detect(&mut sample)?,
@@ -118,6 +119,7 @@ impl<'s> Sink<'s> {
             }
             None => InputFormat::Csv,
         };
+
         if format == InputFormat::Csv {
             return table::read(sample, self);
         }
@@ -153,6 +155,7 @@ impl<'s> Sink<'s> {
             .or(collection.as_deref())
             .or(self.format.and_then(InputFormat::default_collection))
             .ok_or("the row names no collection: set one with --collection")?;
+
         for (what, bytes, allowed) in [
             ("collection name", collection.len(), 1..=COLLECTION_NAME_BYTES_MAX),
             ("key", key.len(), 1..=KEY_BYTES_MAX),
@@ -170,6 +173,7 @@ impl<'s> Sink<'s> {
                 ));
             }
         }
+
         let collection = collection.to_owned();
         (self.take)(Record { collection, key, value, ttl_ms, line, names_collection, revisions })
     }
@@ -252,6 +256,7 @@ impl Format {
         if !from.fill_buf()?.iter().zip(start.as_bytes()).all(|(byte, expected)| byte == expected) {
             return Err(foreign());
         }
+
         let mut length = 0;
         let mut last = Vec::new();
         let mut line = Vec::new();
@@ -268,6 +273,7 @@ impl Format {
                 last = std::mem::take(&mut line);
             }
         }
+
         let mut found = None;
         let take = &mut |record| {
             found = Some(record);

@@ -107,6 +107,8 @@ impl RowWriter {
             let sent: Vec<_> = pending.drain(..self.window.min(pending.len())).collect();
             let puts = sent.iter().map(|(_, row)| self.put_row(row).map(was_kept));
             let results = join_all(puts).await;
+
+            // Going backwards returns the rejected rows to the queue in their original order.
             let mut accepted = 0;
             let mut failure = None;
             for ((place, row), result) in sent.iter().copied().zip(results).rev() {
@@ -120,11 +122,13 @@ impl RowWriter {
                     failure = Some((row, error));
                 }
             }
+
             let is_throttled = accepted < sent.len() && failure.is_none();
             report(pending.front().map_or(batch.len(), |(place, _)| *place), is_throttled);
             if let Some((row, error)) = failure {
                 return Err(failure_of(row, &error));
             }
+
             if is_throttled {
                 self.window = accepted.max(1);
                 sleep(THROTTLE_PAUSE).await;

@@ -18,6 +18,7 @@ pub fn run() -> Exit {
     if supervisor::is_requested() {
         return finish(supervisor::run(), Verbosity::Normal);
     }
+
     let mut root = help::grouped(Cli::command());
     let parsed = root
         .try_get_matches_from_mut(env::args_os())
@@ -26,6 +27,7 @@ pub fn run() -> Exit {
         Ok(parsed) => parsed,
         Err(error) => return print_usage(&root, error),
     };
+
     let verbosity = cli.global.verbosity();
     if let Some(error) = hints::redis_set_error(&root, &arguments(), &matches) {
         return finish(Err(error), verbosity);

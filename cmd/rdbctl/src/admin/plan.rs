@@ -118,6 +118,7 @@ pub(super) fn render<C: AdminCommand>(
     let noun = C::WORK.first().map_or("", |work| work.noun());
     let tables = C::WORK.iter().map(|work| work.table(plan));
     let tables: Vec<_> = tables.filter(|table| !table.is_empty()).collect();
+
     match format {
         OutputFormat::Json | OutputFormat::Ndjson => {
             format!("{}\n", json!(PlanReport { action: verb, node, done, response }))

@@ -46,6 +46,7 @@ pub(super) async fn run(
             )?;
         }
     }
+
     signals::catch();
     let mut target = Rows { client: client.clone(), collections: Vec::new() };
     let ran = async {
@@ -54,8 +55,11 @@ pub(super) async fn run(
         ran.map_err(|Failed(error)| read_error(error))
     };
     let ran = ran.await;
+
+    // The collections are dropped even if the run has failed.
     let note = if bench.keep { None } else { drop_all(&target).await };
     let ran = ran?;
+
     let RunResult { tally, .. } = &ran;
     if let (0, Some(Failed(error))) = (tally.ok(), &tally.example) {
         return Err(read_error(error.clone()));

@@ -85,6 +85,7 @@ pub(super) async fn run(
     let client = &connection.client;
     let format = connection.format();
     let repeatable = |error| CommandError::from_client(&error, RequestKind::Admin);
+
     Ok(match command {
         CollectionsCommand::List => list::run(client, format).await.map_err(read_error)?.into(),
         CollectionsCommand::Create { name, ordered, idempotency } => {
@@ -108,6 +109,7 @@ pub(super) async fn run(
                 let current = client.collection(name).await.map_err(read_error)?.history;
                 history = Some(flags.history(current)?);
             }
+
             // The quota needs the wider permission, so a denial leaves both unchanged.
             if let Some(settings::Quota(bytes)) = flags.quota {
                 client.set_quota(name, bytes).await.map_err(repeatable)?;

@@ -30,6 +30,7 @@ fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> S
     let output = global.output.map(value::name);
     let flag = |yes: bool| Some(yes.to_string());
     let timeout = format!("{}ms", global.timeout.as_millis());
+
     let mut table = Table::new(["SETTING", "VALUE", "ORIGIN"]);
     let mut objects = Vec::new();
     for (name, id, variable, value) in [
@@ -53,12 +54,14 @@ fn render(global: &GlobalFlags, matches: &ArgMatches, format: OutputFormat) -> S
         objects.push(json!({"setting": name, "value": value, "origin": origin}));
         table.add([name.to_owned(), or_dash(value), origin]);
     }
+
     if global.token_file.is_none() && token_of_environment().is_some() {
         let value = "(not shown)";
         let origin = format!("environment {TOKEN_VARIABLE}");
         objects.push(json!({"setting": "token", "value": value, "origin": origin}));
         table.add(["token".to_owned(), value.to_owned(), origin]);
     }
+
     table.render(format, || objects)
 }
 

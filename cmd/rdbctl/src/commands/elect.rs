@@ -58,6 +58,7 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
         })
         .await;
     };
+
     let mut signals = Ending::catch()?;
     let creation_note = missing::creation_note(connection, collection).await;
     let elected = client.campaign_until(collection, name, value, *ttl, signals.next()).await;
@@ -68,6 +69,8 @@ pub(super) async fn run(connection: &Connection, args: &ElectArgs) -> Result<Out
     if let Some(note) = creation_note {
         output::note(note);
     }
+
+    // The lock is released even if printing fails.
     let led = async {
         let _read_or_not =
             output::text(&leader(lock.key(), value, Some(lock.lease()), lock.token(), format))?;

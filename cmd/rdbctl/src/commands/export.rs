@@ -83,6 +83,7 @@ pub(super) async fn run(
         forbidden: Vec::new(),
         incomplete: Vec::new(),
     };
+
     let flow = tokio::select! {
         biased;
         () = interrupt() => {
@@ -93,6 +94,7 @@ pub(super) async fn run(
     };
     let ExportRun { progress, rows, lost_lifetimes, forbidden, incomplete, .. } = job;
     drop(progress);
+
     // Missing data is reported even with --quiet.
     for name in &forbidden {
         output::note(format!("warning: left out collection {name:?}: the role may not read it"));
@@ -100,6 +102,7 @@ pub(super) async fn run(
     if lost_lifetimes > 0 {
         output::note(format!("warning: CSV omits the TTL or lease of {lost_lifetimes} rows"));
     }
+
     if flow?.is_break() {
         return Ok(Output::default());
     }
@@ -110,6 +113,7 @@ pub(super) async fn run(
         );
         return Err(failed(&message, "`rdbctl backup` and gRPC's Range read them"));
     }
+
     Ok(match (&args.file, connection.requested_format) {
         (Some(_), Some(OutputFormat::Json | OutputFormat::Ndjson)) => {
             format!("{}\n", json!({"rows": rows, "left_out": forbidden})).into()
@@ -158,6 +162,7 @@ impl ExportRun<'_> {
                 Ok(page) => page,
                 Err(error) => return self.read_failure(name, cursor.is_none(), error),
             };
+
             let mut text = Vec::new();
             for row in rows.iter().filter(|row| Some(&*row.key) > after) {
                 self.format.write(&mut text, name, row);
@@ -168,6 +173,7 @@ impl ExportRun<'_> {
             if let Err(error) = self.write(text).await {
                 return self.write_failure(&error);
             }
+
             self.progress.count(|| format!("exported {} rows", self.rows));
             next = cursor.map(Some);
         }

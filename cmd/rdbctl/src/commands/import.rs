@@ -143,6 +143,7 @@ impl ImportRun<'_> {
             Err(_) => None,
         };
         let assumed = known.map_or(VALUE_BYTES_HARD_MAX, |limits| limits.value_bytes_max);
+
         if self.args.dry_run {
             let mut summary = self.validate(&source, assumed).await?;
             if known.is_none() {
@@ -151,10 +152,13 @@ impl ImportRun<'_> {
             }
             return Ok(summary);
         }
+
+        // A file can be read twice, so all of it is validated before the first write.
         let mut total = None;
         if source.is_file() {
             total = Some(self.args.skip + self.validate(&source, assumed).await?.rows);
         }
+
         let client = client?;
         let limit = match known {
             Some(limits) => limits.value_bytes_max,
@@ -163,6 +167,7 @@ impl ImportRun<'_> {
         if source.is_file() && limit < assumed {
             self.validate(&source, limit).await?;
         }
+
         self.store(&client, &source, limit, total).await
     }
 

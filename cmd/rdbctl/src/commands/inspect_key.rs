@@ -50,10 +50,12 @@ pub(super) async fn run(
     let InspectKeyArgs { collection, key, replicas, escape } = args;
     let key = escape.key(key)?;
     let client = &connection.client;
+
     let (located, seen) = tokio::join!(Lookup::locate(client, collection, &key), client.statuses());
     let located = located.map_err(read_error)?;
     let report = report::from_statuses(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
+
     // The stale reads follow the linearizable one, so an older version means that a replica lags.
     let mut held = None;
     if *replicas {
@@ -66,6 +68,7 @@ pub(super) async fn run(
         });
         held = Some(join_all(reads).await);
     }
+
     let exit = if located.version.is_some() { Exit::Success } else { Exit::NotFound };
     let location = Location {
         collection: collection.clone(),

@@ -75,6 +75,7 @@ pub(super) async fn run(
 ) -> Result<Output, CommandError> {
     let client = &connection.client;
     let format = connection.format();
+
     let mut note = None;
     let text = match command {
         LeaseCommand::Grant { collection, ttl, idempotency } => {

@@ -104,6 +104,7 @@ async fn run_command(
     let first = deadline().map_err(|loss| lost(&loss, "the command was not started"))?;
     let job = Job::start(args.command.clone(), lock.token(), first, signals, connection.verbosity);
     let mut job = job.await.map_err(cannot_supervise)?;
+
     let mut replaced = pin!(replaced(&connection.client, args, lock));
     let loss = loop {
         tokio::select! {
@@ -122,6 +123,8 @@ async fn run_command(
             Err(loss) => break loss,
         }
     };
+
+    // The caller releases the lock next, so every process must be gone first.
     job.kill().await;
     Err(lost(&loss, KILLED))
 }

@@ -182,10 +182,12 @@ fn render_list(full: &FullOverview, format: OutputFormat) -> String {
     });
     let mut members: Vec<_> = members.collect();
     members.sort_by_key(|member| (&member.node.name, member.node.node_id));
+
     let identity = ["NODE", "ID", "MACHINE", "STATE", "REACHABLE"];
     let has_zones = !zones.is_empty();
     let columns = identity.into_iter().chain(["LEADS", "VOTER", "LEARNER", "COPYING"]);
     let mut table = Table::new(columns.chain(has_zones.then_some("ZONE")));
+
     for Member { node, zone, leads } in &members {
         let held = |roles: &[Role]| {
             let replicas = node.replicas.iter().filter(|replica| roles.contains(&replica.role));

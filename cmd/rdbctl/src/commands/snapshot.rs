@@ -54,6 +54,7 @@ pub(super) async fn run(
     if let Some(failure) = all_failed(errors, "no endpoint accepted the snapshot request") {
         return Err(failure);
     }
+
     let mut round = Round::new(&requests);
     let mut progress = output::progress(connection.verbosity);
     while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
@@ -67,6 +68,7 @@ pub(super) async fn run(
         }
     }
     drop(progress);
+
     let text = round.render(format);
     let Some((what, hint)) = round.shortfall() else {
         return Ok(Output { text, note: round.note(), ..Output::default() });

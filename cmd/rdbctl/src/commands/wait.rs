@@ -52,6 +52,7 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
     let deadline = started + args.max_wait;
     let mut progress = output::progress(connection.verbosity);
     let mut reason = "no endpoint responded in time".to_owned();
+
     while let Ok(seen) = timeout_at(deadline, connection.client.diagnose()).await {
         let silent = seen.iter().map(|(seen, _)| (&*seen.endpoint, seen.status.as_ref().err()));
         // Waiting cannot fix missing credentials or permissions.
@@ -60,6 +61,7 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
         {
             return Err(denied);
         }
+
         let report = report::diagnosed(seen);
         let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
         match missing(&report, args.nodes).or_else(|| zones(&report, args.zones?)) {
@@ -74,11 +76,13 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
             }
             Some(still) => reason = still,
         }
+
         progress.update(&reason);
         if timeout_at(deadline, sleep(POLL_INTERVAL)).await.is_err() {
             break;
         }
     }
+
     Err(CommandError {
         exit: Exit::Unavailable,
         message: format!("after {:?}: {reason}", args.max_wait),

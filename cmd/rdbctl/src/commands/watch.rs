@@ -64,6 +64,8 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
     if args.previous {
         options = options.previous();
     }
+
+    // The lookup comes first, because the watch turns the history on.
     let before = connection.look_up(connection.client.collection(&args.collection)).await;
     let watch = connection.client.watch(&args.collection, options).await.map_err(read_error)?;
     if before.is_some_and(|collection| collection.history.is_none()) {
@@ -72,6 +74,7 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
              on; `rdbctl collections set COLLECTION --history off` turns it off",
         );
     }
+
     let mut stalled = None;
     follow::print(watch, |batch: Batch| {
         if batch.stalled != stalled && connection.verbosity != Verbosity::Quiet {
@@ -81,6 +84,7 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
             });
         }
         stalled.clone_from(&batch.stalled);
+
         match connection.format() {
             OutputFormat::Table | OutputFormat::Plain => batch.events.iter().map(line).collect(),
             OutputFormat::Json | OutputFormat::Ndjson => {

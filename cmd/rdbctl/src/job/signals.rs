@@ -45,6 +45,7 @@ impl Signals {
         let inherited_mask = forwarded().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
         let read = reader(forwarded())?;
         let leads_session = getsid(None) == Ok(getpid());
+
         // Further signals stay pending in the kernel.
         let (sender, received) = mpsc::channel(1);
         thread::Builder::new().name("signals".to_owned()).spawn(move || {

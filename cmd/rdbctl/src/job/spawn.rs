@@ -35,11 +35,14 @@ pub(super) fn spawn(start: &Start) -> io::Result<Spawned> {
     }
     // The command would miss a Ctrl-C from before its start, so that ends this process.
     signals::deliver_pending(ENDING.into_iter().filter(|signal| !mask.contains(*signal)).collect());
+
     if !has_terminal() {
         let session = setsid()?;
         let pid = execute(start, &mask, PosixSpawnFlags::POSIX_SPAWN_SETPGROUP)?;
         return Ok(Spawned { pid, session, shared_group: None });
     }
+
+    // The command inherits the process group, so it starts before this process leaves that.
     let session = getsid(None)?;
     let shared_group = Some(getpgrp());
     let pid = execute(start, &mask, PosixSpawnFlags::empty())?;
@@ -56,9 +59,11 @@ fn execute(start: &Start, mask: &SigSet, flags: PosixSpawnFlags) -> io::Result<P
     attributes.set_sigmask(mask)?;
     // Rust's runtime ignores SIGPIPE.
     attributes.set_sigdefault(&Signal::SIGPIPE.into())?;
+
     let mut files = PosixSpawnFileActions::init()?;
     files.add_dup2(start.stdin, STDIN_FILENO)?;
     files.add_close(start.stdin)?;
+
     let arguments = c_strings(&start.command)?;
     let variables = env::vars_os().map(|(name, value)| [name, value].join(OsStr::new("=")));
     let program = arguments.first().ok_or(io::ErrorKind::InvalidInput)?;

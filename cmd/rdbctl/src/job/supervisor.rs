@@ -79,6 +79,7 @@ async fn serve() -> io::Result<()> {
     let rdbctl = getppid();
     let mut channel = Channel::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
     let Some(Request::Start(start)) = channel.receive().await else { return Ok(()) };
+
     let mut tree = Tree::new();
     let children = signal(SignalKind::child())?;
     let outcome = match (!start.deadline.remaining().is_zero()).then(|| spawn(&start)) {
@@ -102,6 +103,7 @@ async fn serve() -> io::Result<()> {
             supervisor.supervise(children).await?
         }
     };
+
     channel.send(&Report::Ended(outcome)).await;
     Ok(())
 }
@@ -114,11 +116,13 @@ impl Supervisor<'_> {
     ) -> io::Result<JobOutcome> {
         SigSet::from(Signal::SIGCHLD).thread_unblock()?;
         let mut signals = Signals::block()?;
+
         let reason = loop {
             let remaining = self.start.deadline.remaining();
             if remaining.is_zero() && !self.channel.has_message() {
                 break JobOutcome::Expired;
             }
+
             tokio::select! {
                 request = self.channel.receive() => match request {
                     Some(Request::Extend(deadline)) => self.start.deadline = deadline,
@@ -131,6 +135,7 @@ impl Supervisor<'_> {
                 () = sleep(remaining) => {}
                 () = sleep(POLL_INTERVAL), if self.outcome.is_some() => {}
             }
+
             self.reap().await;
             let is_last = |_: &mut JobOutcome| self.tree.attached(self.command.session).is_empty();
             if let Some(outcome) = self.outcome.take_if(is_last) {
@@ -140,6 +145,7 @@ impl Supervisor<'_> {
                 self.channel.send(&Report::Lingering).await;
             }
         };
+
         if self.outcome.is_none() {
             tree::kill_child(self.command.pid);
         }
@@ -166,6 +172,7 @@ impl Supervisor<'_> {
         if pid != self.command.pid && self.outcome.is_none() {
             return;
         }
+
         if let Some(number) = status.stopping_signal() {
             let signal = match Signal::try_from(number) {
                 Ok(signal) if JOB_CONTROL.contains(&signal) => signal,
@@ -177,6 +184,7 @@ impl Supervisor<'_> {
             self.stops += 1;
             return self.channel.send(&Report::Stopped(signal)).await;
         }
+
         if std::mem::take(&mut self.is_stopped) {
             self.channel.send(&Report::Continued).await;
             let _already_ended = kill(self.rdbctl, Signal::SIGCONT);
@@ -200,6 +208,7 @@ impl Supervisor<'_> {
         if self.outcome.is_some() {
             return send(signal, others.iter().map(|process| process.pid));
         }
+
         let includes_children = is_to_group
             || JOB_CONTROL.contains(&signal)
             || (ENDING.contains(&signal) && !self.start.is_interactive);
@@ -217,6 +226,7 @@ impl Supervisor<'_> {
             }
             _ => send(signal, [pid]),
         }
+
         self.deferred.insert(signal, others.iter().map(|process| process.pid).collect());
     }
 

@@ -78,6 +78,7 @@ pub(super) fn read(
     let meter = Meter::new();
     let mut json = serde_json::Deserializer::from_reader(meter.watch(from));
     let mut reader = JsonReader { sink, format, meter: &meter, failure: None };
+
     let mut is_first = true;
     let error = loop {
         match json.end() {
@@ -94,6 +95,7 @@ pub(super) fn read(
             break error;
         }
     };
+
     Err(reader.failure.unwrap_or_else(|| {
         if error.is_io() {
             at_line(meter.line(), std::io::Error::from(error))
@@ -194,6 +196,7 @@ impl JsonReader<'_, '_> {
             let object = if ETCD_RESPONSE.contains(name) { "dump" } else { "row" };
             return Err(format!("the {object} has the field {name:?} twice"));
         }
+
         let is_response = fields.has("header") || fields.has("kvs");
         if self.format == Etcd && is_response && fields.count_except(&ETCD_RESPONSE) == 0 {
             if let Some(json) = fields.json("header") {
@@ -205,9 +208,11 @@ impl JsonReader<'_, '_> {
             header.has_more |= fields.json("more") == Some("true");
             return Ok(());
         }
+
         if self.is_detected() {
             self.confirm_format(fields.shape(), place)?;
         }
+
         let key = fields.text("key")?.ok_or("the object has no field \"key\"")?;
         let value = fields.text("value")?;
         let collection = fields.text("collection")?;
@@ -225,6 +230,7 @@ impl JsonReader<'_, '_> {
         let [key_encoding, value_encoding] = encodings;
         let key = decode(&key, key_encoding, "key")?;
         let value = decode(&value, value_encoding, "value")?;
+
         let ttl_ms = fields.text("ttl_ms")?.map(|text| {
             // Tools that keep numbers as floats write a whole one as `1000.0`.
             let ms = match text.split_once('.') {
@@ -234,6 +240,7 @@ impl JsonReader<'_, '_> {
             let ms = ms.parse().ok().filter(|ms| (1..=TTL_MS_MAX).contains(ms));
             ms.ok_or_else(|| format!("ttl_ms must be an integer from 1 to {TTL_MS_MAX}"))
         });
+
         let collection = collection.unwrap_or_default();
         let revisions = (self.format == Etcd).then(|| fields.etcd_revisions()).flatten();
         self.sink.full_row(line, &collection, (key, value), ttl_ms.transpose()?, revisions)

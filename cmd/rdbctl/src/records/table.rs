@@ -56,12 +56,14 @@ pub(super) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String
     if sample.bytes().iter().take(offset).any(|byte| !byte.is_ascii_whitespace()) {
         sink.note(&format!("the header is on line {line}; the lines above it are left out"));
     }
+
     let mut from = sample.into_reader();
     io::copy(&mut (&mut from).take(offset as u64), &mut io::sink())
         .expect("the bytes before the header are in the sample");
     let mut rows = Tokenizer::new(from, separator, !options.no_quotes, line);
     let header = rows.row()?.expect("the header is in the sample");
     let layout = Layout::from_header(&header, sink).map_err(|cause| at_line(line, cause))?;
+
     // Two stray quotes can make well-formed CSV, so the first row that spans lines is pointed out.
     let mut is_noted = layout.is_export();
     while let Some(row) = rows.row()? {

@@ -69,6 +69,7 @@ impl<'r> Sample<'r> {
         if raw.bytes.starts_with(GZIP) {
             raw = Self::read(Box::new(MultiGzDecoder::new(raw.into_reader())));
         }
+
         if let Some((_, cause)) = UNSUPPORTED.iter().find(|(magic, _)| raw.bytes.starts_with(magic))
         {
             return Err((*cause).to_owned());
@@ -77,6 +78,7 @@ impl<'r> Sample<'r> {
         if head.ends_with(b"\0") && tail.starts_with(TAR_MAGIC.1) {
             return Err("this is a tar archive: unpack it".to_owned());
         }
+
         let (charset, mark) =
             Encoding::for_bom(&raw.bytes).unwrap_or((charset.unwrap_or(UTF_8), 0));
         raw.bytes.drain(..mark);

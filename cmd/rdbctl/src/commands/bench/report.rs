@@ -28,6 +28,7 @@ pub(super) fn render<F>(bench: &BenchArgs, ran: &RunResult<F>, format: OutputFor
             millis(side.ok.max()),
         ]);
     }
+
     match format {
         OutputFormat::Table => {
             let head = headline(bench, *elapsed);

@@ -141,6 +141,7 @@ impl<'a> CollectionRestore<'a> {
         let stream = stream(global)?;
         let target = args.into.as_deref().unwrap_or(&args.name);
         let saved = SavedCollection::find(args, prefix, global.verbosity()).await?;
+
         let existing = check_target(&client, target, args).await?;
         if let Some(layout) = existing {
             warn_of_other_layout(target, layout, saved.settings.layout);
@@ -150,6 +151,7 @@ impl<'a> CollectionRestore<'a> {
             collection::Layout::Ordered => TargetKind::NewOrdered,
             collection::Layout::Hashed => TargetKind::NewHashed,
         };
+
         let value_bytes_max = client.limits().await.map_err(read_error)?.value_bytes_max;
         let check = |saved: &SavedRow| {
             let has_ttl = saved.expiry_ms.is_some();
@@ -164,6 +166,7 @@ impl<'a> CollectionRestore<'a> {
         };
         let mut progress = output::progress(global.verbosity());
         let survey = saved.survey(check, &mut progress).await?;
+
         Ok(Self {
             args,
             client,

@@ -96,6 +96,7 @@ pub(super) fn show(collection: &Collection, format: OutputFormat) -> String {
             collection.history.map(|limits| limits.max_age_ms.map_or("none".to_owned(), age)),
         ),
     ];
+
     let mut table = Table::new(["FIELD", "VALUE"]);
     for (name, value) in fields.into_iter().filter_map(|(name, value)| Some((name, value?))) {
         table.add([name.to_owned(), value]);

@@ -106,6 +106,7 @@ impl Source {
                 "give the path of a file, or `-` for stdin",
             )
         })?;
+
         Ok(Self {
             name,
             file,
@@ -172,6 +173,7 @@ impl Source {
         let mut rows = 0_u64;
         let mut check = CollectionCheck::default();
         let mut is_over_limit = false;
+
         let take = &mut |record: Record| {
             check.see(&record, &self.options);
             rows += 1;
@@ -186,6 +188,7 @@ impl Source {
                     "the value of `{key}` has {size} bytes, and the cluster allows {limit}"
                 ));
             }
+
             bytes += record.key.len() + record.value.len();
             batch.push(record);
             if batch.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
@@ -194,6 +197,7 @@ impl Source {
             }
             Ok(())
         };
+
         let mut sink = Sink::new(&self.options, take);
         let result = sink.read(from);
         let Sink { format, notes, etcd, .. } = sink;
@@ -201,6 +205,7 @@ impl Source {
         if !batch.is_empty() {
             let _ended = to.blocking_send(batch);
         }
+
         result.map_err(|cause| match self.invalid(format, &cause) {
             failure if is_over_limit => {
                 let hint =
@@ -209,6 +214,7 @@ impl Source {
             }
             failure => failure,
         })?;
+
         check.finish(self)?;
         let rows = rows.checked_sub(self.skip).ok_or_else(|| {
             usage(

@@ -66,6 +66,7 @@ pub(super) async fn run(
     if prefix.is_empty() {
         confirm(yes, &format!("deleting all rows of collection `{collection}`"), collection)?;
     }
+
     let stream = stream(global)?;
     let connection = Connection::new(global)?;
     let mut deletion = Deletion {
@@ -79,6 +80,7 @@ pub(super) async fn run(
         fastest_step: Duration::MAX,
         advanced_at: Instant::now(),
     };
+
     let result = tokio::select! {
         biased;
         () = interrupt() => {
@@ -89,6 +91,7 @@ pub(super) async fn run(
             result.map_err(|error| CommandError::from_client(&error, RequestKind::Admin))
         }
     };
+
     let deleted = deletion.deleted;
     if let Err(mut error) = result {
         if deleted > 0 {
@@ -97,6 +100,7 @@ pub(super) async fn run(
         }
         return Err(error);
     }
+
     let note = match deleted {
         0 => missing::note(&connection, collection).await,
         _ => None,
@@ -138,6 +142,7 @@ impl Deletion<'_> {
                 return Err(Error::Garbled { message: "the list of keys is missing".to_owned() });
             };
             let Some(last) = rows.last() else { return Ok(()) };
+
             let next = rest.clone().after(&last.key);
             let step = KeyRange { start: rest.start.clone(), end: Some(next.start.clone()) };
             self.deleted += match self.transact(Op::delete(keys(&step))).await {
@@ -152,6 +157,7 @@ impl Deletion<'_> {
                     continue;
                 }
             };
+
             if !more {
                 return Ok(());
             }

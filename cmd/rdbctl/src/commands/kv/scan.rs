@@ -247,6 +247,7 @@ impl<'a> Pager<'a> {
             // A cursor that does not advance would repeat the page forever.
             let ends = next.is_none() || next == cursor || count >= self.limit;
             cursor = next;
+
             match self.format {
                 OutputFormat::Table | OutputFormat::Json => kept.extend(rows),
                 OutputFormat::Plain | OutputFormat::Ndjson => {
@@ -259,6 +260,7 @@ impl<'a> Pager<'a> {
                 break;
             }
         }
+
         let note = match &cursor {
             Some(cursor) => {
                 Some(format!("note: there may be more rows; continue with --cursor={cursor}"))

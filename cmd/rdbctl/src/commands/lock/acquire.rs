@@ -27,6 +27,7 @@ pub(super) async fn acquire(
     let creation_note = missing::creation_note(connection, collection).await;
     let identity = identity();
     let value = identity.as_bytes();
+
     let mut is_interrupted = false;
     let acquired = if args.no_wait {
         client.try_campaign(collection, name, value, *ttl).await
@@ -41,9 +42,11 @@ pub(super) async fn acquire(
         client.campaign_until(collection, name, value, *ttl, Box::pin(give_up)).await
     };
     let lock = acquired.map_err(|error| CommandError::from_client(&error, RequestKind::Admin))?;
+
     if let Some(note) = creation_note {
         output::note(note);
     }
+
     if lock.is_some() || is_interrupted {
         return Ok(lock);
     }

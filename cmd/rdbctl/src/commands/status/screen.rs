@@ -47,6 +47,7 @@ pub(super) fn render(report: &Report, problems: &[ClusterProblem], format: Outpu
 
 fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
     let mut text = format!("{}\n{}\n", cluster_line(report), summary(report, problems));
+
     let is_blocked = |step: &Step| report.without_majority().any(|group| group.gid == step.gid);
     let (blocked, moving): (Vec<_>, Vec<_>) = report.steps.iter().cloned().partition(is_blocked);
     for (steps, what) in [(moving, "are moving"), (blocked, "cannot move without a majority")] {
@@ -59,6 +60,7 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
         text += &format!("{moving}{}\n", escape_field(&left));
     }
     text.extend(report.backups.destinations().into_iter().map(backup_line));
+
     if !report.nodes.is_empty() {
         text += &format!("\n{}", node_table(report).aligned());
     }
@@ -71,6 +73,7 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
     if report.nodes.iter().any(|node| !node.peers.is_empty()) {
         text += &format!("\nround trip / clock offset, in ms:\n{}", peer_table(report).aligned());
     }
+
     text += &problem_list(problems);
     for Notice { message, .. } in notices(report) {
         text += &format!("\nwarning: {}\n", escape_field(&message));
@@ -223,6 +226,7 @@ pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
     let positions = ["GROUP", "LEADER", "TERM", "COMMITTED", "APPLIED"];
     let extent = ["SHARDS", "REPLICAS", "SIZE", "SNAPSHOT"];
     let mut table = Table::new(positions.into_iter().chain(extent));
+
     for group in &report.groups {
         let stays = matches!(group.state, GroupState::Active | GroupState::Unknown);
         let gid = match group.gid {
@@ -237,6 +241,7 @@ pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
             1 => ", 1 learner".to_owned(),
             many => format!(", {many} learners"),
         };
+
         table.add([
             gid,
             or_dash(group.leader.clone()),
@@ -266,6 +271,7 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
         vec!["cluster".to_owned(), report.cluster_id.clone()],
         vec!["spare".to_owned(), or_dash(report.spare())],
     ];
+
     for node in &report.nodes {
         lines.push(vec![
             "node".to_owned(),
@@ -289,6 +295,7 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
             lines.push(vec!["peer".to_owned(), from, peer.clone(), round_trip_ms(latency), offset]);
         }
     }
+
     for group in &report.groups {
         lines.push(vec![
             "group".to_owned(),
@@ -312,6 +319,7 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
             ]);
         }
     }
+
     lines.extend(placement_lines(report));
     for Step { gid, node, action, .. } in &report.steps {
         lines.push(vec!["step".to_owned(), gid.to_string(), action.to_string(), node.clone()]);
@@ -321,6 +329,7 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
         let to = to.to_string();
         lines.push(vec!["move".to_owned(), from, to, shards.to_string(), stage.to_string()]);
     }
+
     for NodeBackups { to, last, .. } in report.backups.destinations() {
         let taken = or_dash(last.as_ref().map(|last| time_text(last.taken_ms)));
         lines.push(vec!["backup".to_owned(), to.clone(), taken]);
@@ -331,6 +340,7 @@ fn plain(report: &Report, problems: &[ClusterProblem]) -> String {
     for problem in problems {
         lines.push(vec!["problem".to_owned(), problem.what.clone(), problem.hint.clone()]);
     }
+
     lines.iter().map(|line| plain_line(line)).collect()
 }
 

@@ -48,6 +48,7 @@ pub(in crate::records) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat,
     let line = blank.filter(|byte| **byte == b'\n').count() as u64 + 1;
     let is_list = sample.bytes().trim_ascii_start().starts_with(b"[");
     let choose = |formats: [InputFormat; 2]| at_line(line, ambiguous(formats));
+
     loop {
         let mut outline = Outline::default();
         let mut json = serde_json::Deserializer::from_slice(sample.bytes());
@@ -59,6 +60,7 @@ pub(in crate::records) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat,
         if !has_more && outline.shapes.is_empty() && sample.grow() {
             continue;
         }
+
         return match parsed {
             _ if is_list => outline.list_format().map_err(choose),
             _ if has_more => Ok(Jsonl),

@@ -99,6 +99,7 @@ impl Layout {
         };
         let require =
             |name: &str| find(name)?.ok_or(format!("there is no column {}", quoted(name)));
+
         let (key, value) = wanted(options);
         let key = require(&key)?;
         let value = value.as_deref().map(require).transpose()?;
@@ -111,6 +112,7 @@ impl Layout {
         };
         let collection = special("collection")?;
         let encoding = special("encoding")?;
+
         if value.is_none() {
             if !options.whole_row && find("value")?.is_some() {
                 return Err("the value could be the column \"value\" or the whole row: \
@@ -121,6 +123,7 @@ impl Layout {
                 return Err(NOT_UTF8.to_owned());
             }
         }
+
         let mut titles = BTreeSet::new();
         let named = columns.iter().enumerate().filter(|(_, column)| !column.name.is_empty());
         for (place, column) in named {
@@ -131,6 +134,7 @@ impl Layout {
                 sink.note(&format!("the column {} is left out", quoted(&column.title)));
             }
         }
+
         let is_spaced = |cell: &Cell| !cell.is_quoted && cell.bytes.starts_with(b" ");
         let is_padded = header.cells.iter().skip(1).all(is_spaced);
         Ok(Self { columns, key, value, collection, encoding, is_padded })
@@ -141,6 +145,7 @@ impl Layout {
         if row.cells.iter().all(Cell::is_blank) || self.is_repeated_header(row, sink) {
             return Ok(());
         }
+
         let is_named =
             |place| self.columns.get(place).is_some_and(|column: &Column| !column.name.is_empty());
         let first = (0..self.columns.len()).position(is_named).unwrap_or(0);
@@ -153,6 +158,7 @@ impl Layout {
             }
             sink.note("a column without a name is left out");
         }
+
         // A spreadsheet may drop empty cells at the end of a row, but an export never does.
         let optional = |place: Option<usize>| match place {
             Some(place) if place < row.cells.len() || self.is_export() => self.cell(row, place),
@@ -162,6 +168,7 @@ impl Layout {
         if encoding.is_empty() && self.encoding.is_some() && self.is_export() {
             sink.note("rows with an empty encoding are read as text");
         }
+
         let key = decode(self.cell(row, self.key)?, encoding, "key")?;
         let value = match self.value {
             Some(place) => decode(self.cell(row, place)?, encoding, "value")?,

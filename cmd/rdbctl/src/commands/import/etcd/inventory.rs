@@ -69,6 +69,7 @@ impl Inventory {
                 "raise limits.value_bytes_max on every node, or delete that key in etcd",
             ));
         }
+
         if row.key <= self.last_key {
             let message = format!("the key {} is repeated or out of order", key());
             return Err(usage(message, super::dump::HOW));
@@ -79,10 +80,12 @@ impl Inventory {
                 super::dump::HOW,
             ));
         }
+
         let bytes = (row.key.len() + row.value.len()) as u64;
         if let Some(id) = row.lease {
             self.bind(id, bytes)?;
         }
+
         self.last_key = row.key.clone();
         self.newest_version = self.newest_version.max(row.version);
         self.rows += 1;
@@ -107,6 +110,7 @@ impl Inventory {
             self.leases.insert(id, Lease::new(ttl));
             check_lease_count(self.leases.len())?;
         }
+
         let lease = self.leases.get_mut(&id);
         let lease = lease.ok_or_else(|| changed(&format!("the lease {id} is new or has ended")))?;
         lease.rows += 1;

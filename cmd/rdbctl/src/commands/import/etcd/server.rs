@@ -103,12 +103,14 @@ impl Server {
         self.is_dry_run = is_dry_run;
         // This read comes first because its errors best explain missing credentials.
         self.revision = self.current_revision().await?;
+
         let ids = self.lease_ids().await?;
         check_lease_count(ids.len())?;
         if is_dry_run {
             self.leases = self.look_up(ids).await?;
             return Ok(());
         }
+
         match self.connection.renew(&ids).await {
             Ok(leases) => {
                 self.renewals.spawn(keep_renewing(Arc::clone(&self.connection), leases.clone()));
@@ -122,6 +124,7 @@ impl Server {
                 self.leases = self.look_up(ids).await?;
             }
         }
+
         self.revision = self.current_revision().await?;
         Ok(())
     }

@@ -56,6 +56,7 @@ impl SnapshotFile {
             let file = source.into_plain_file()?;
             Ok((Snapshot::open(Metered { file: &file, bytes: &bytes })?, file))
         }));
+
         let (index, file) = loop {
             if let Ok(opened) = timeout(PROGRESS_INTERVAL, &mut opening).await {
                 break opened?;
@@ -65,6 +66,7 @@ impl SnapshotFile {
                 bytes => format!("verifying {name}: read {} MiB", bytes >> 20),
             });
         };
+
         check_lease_count(index.leases.len())?;
         if !index.has_digest {
             progress.note(&format!(
@@ -78,6 +80,7 @@ impl SnapshotFile {
                  not expire"
             ));
         }
+
         Ok(Self { name: name.clone(), file, index })
     }
 

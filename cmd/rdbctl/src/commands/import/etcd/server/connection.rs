@@ -204,6 +204,7 @@ fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
         let hint = "give the URL of one member without a user, such as https://etcd1:2379";
         usage("the URL of --from-etcd is invalid".to_owned(), hint)
     })?;
+
     if !is_tls {
         if flags.etcd_cacert.is_some() || flags.etcd_cert.is_some() {
             let message = format!("{url} has no TLS, so it cannot use certificates");
@@ -211,6 +212,7 @@ fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
         }
         return Ok(endpoint);
     }
+
     let hint = "--etcd-cacert, --etcd-cert and --etcd-key take the PEM files that etcdctl takes";
     #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
     let _set_already = rustls::crypto::ring::default_provider().install_default();
@@ -221,6 +223,7 @@ fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
     if let (Some(cert), Some(key)) = (&flags.etcd_cert, &flags.etcd_key) {
         tls = tls.identity(Identity::from_pem(read(cert, hint)?, read(key, hint)?));
     }
+
     endpoint.tls_config(tls).map_err(|error| {
         let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
         usage(format!("cannot set up TLS for {url}: {cause}"), hint)
