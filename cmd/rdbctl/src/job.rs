@@ -1,14 +1,21 @@
 //! Runs the command of `rdbctl lock` so that none of its processes outlives the lock.
 //!
 //! A killed or stopped process cannot clean up, so rdbctl starts the command through a second
-//! process, the [`supervisor`]. That kills the command's [`tree`] of processes when the [`channel`]
+//! process, the `supervisor`. That kills the command's `tree` of processes when the `channel`
 //! to rdbctl closes, or when a deadline passes that rdbctl extends with each renewal. If the
 //! supervisor dies instead, rdbctl kills the tree. ADR 0042 has the reasons.
+//!
+//! The supervisor is the calling program, started again. That program must:
+//!
+//! 1. check [`is_supervisor`] first, and if it is true, only call [`run_supervisor`];
+//! 2. call [`Signals::block`] before it starts a thread;
+//! 3. call [`Job::start`], and pass each event from [`Job::next`] to [`Job::handle`] until that
+//!    returns a [`JobOutcome`].
 
 mod channel;
-pub(crate) mod signals;
+mod signals;
 mod spawn;
-pub(crate) mod supervisor;
+mod supervisor;
 mod tree;
 mod witness;
 
@@ -23,22 +30,22 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 use nix::unistd::dup;
 
-pub(crate) use self::channel::JobOutcome;
+pub use self::channel::JobOutcome;
 use self::channel::{Channel, Deadline, Report, Request, Start};
-use self::signals::{Received, Signals};
+use self::signals::Received;
+pub use self::signals::Signals;
+pub use self::supervisor::{is_supervisor, run_supervisor};
 use self::tree::Tree;
 use self::witness::Witness;
-use crate::flags::Verbosity;
-use crate::output;
 
-/// rdbctl's handle on a running command. Dropping it kills the command.
-pub(crate) struct Job {
+/// A handle on a running command. Dropping it kills the command.
+pub struct Job {
     supervisor: Child,
     channel: Channel<Request, Report>,
     tree: Tree,
     witness: Option<Witness>,
     signals: Signals,
-    verbosity: Verbosity,
+    on_linger: Option<fn()>,
     deadline: Instant,
     is_started: bool,
     /// How often the supervisor has reported a stop.
@@ -46,7 +53,9 @@ pub(crate) struct Job {
 }
 
 /// Something that [`Job::handle`] must act on.
-pub(crate) enum Event {
+pub struct Event(EventKind);
+
+enum EventKind {
     Report(Report),
     Signal(Received),
     SupervisorDied,
@@ -54,12 +63,14 @@ pub(crate) enum Event {
 
 impl Job {
     /// Starts `command` with a fencing token. It is killed at `deadline`, unless that is extended.
-    pub(crate) async fn start(
+    ///
+    /// If the command's children outlive it for a while, `on_linger` is called once. It may block.
+    pub async fn start(
         command: Vec<OsString>,
         token: u64,
         deadline: Instant,
         signals: Signals,
-        verbosity: Verbosity,
+        on_linger: Option<fn()>,
     ) -> io::Result<Self> {
         // The tree ignores the children that exist now, so it must precede the supervisor.
         let tree = Tree::new();
@@ -89,7 +100,7 @@ impl Job {
             tree,
             witness,
             signals,
-            verbosity,
+            on_linger,
             deadline,
             is_started: false,
             stops: 0,
@@ -97,7 +108,7 @@ impl Job {
     }
 
     /// Lets the command run until `deadline`.
-    pub(crate) async fn extend(&mut self, deadline: Instant) {
+    pub async fn extend(&mut self, deadline: Instant) {
         if deadline > self.deadline {
             self.deadline = deadline;
             self.channel.send(&Request::Extend(Deadline::at(deadline))).await;
@@ -105,49 +116,51 @@ impl Job {
     }
 
     /// Waits for the next event. Cancelling the wait loses none.
-    pub(crate) async fn next(&mut self) -> Event {
-        tokio::select! {
+    pub async fn next(&mut self) -> Event {
+        let kind = tokio::select! {
             biased;
-            report = self.channel.receive() => report.map_or(Event::SupervisorDied, Event::Report),
-            received = self.signals.next() => Event::Signal(received),
-        }
+            report = self.channel.receive() => {
+                report.map_or(EventKind::SupervisorDied, EventKind::Report)
+            }
+            received = self.signals.next() => EventKind::Signal(received),
+        };
+        Event(kind)
     }
 
     /// Acts on an event. Returns the outcome once all of the command's processes have ended.
-    pub(crate) async fn handle(&mut self, event: Event) -> Option<JobOutcome> {
-        match event {
-            Event::Signal(Received { signal: Signal::SIGCONT, .. }) => {
+    pub async fn handle(&mut self, event: Event) -> Option<JobOutcome> {
+        match event.0 {
+            EventKind::Signal(Received { signal: Signal::SIGCONT, .. }) => {
                 self.channel.send(&Request::Resume { stops: self.stops }).await;
             }
-            Event::Signal(mut received) => {
+            EventKind::Signal(mut received) => {
                 if let Some(witness) = &mut self.witness {
                     received.is_to_group |= witness.take(received.signal);
                 }
                 self.channel.send(&Request::Forward(received)).await;
             }
-            Event::Report(Report::Started(command)) => {
+            EventKind::Report(Report::Started(command)) => {
                 self.is_started = true;
                 self.tree.set_command(command);
             }
-            Event::Report(Report::Stopped(signal)) => {
+            EventKind::Report(Report::Stopped(signal)) => {
                 self.stops += 1;
                 // The shell waits for rdbctl, so rdbctl must stop too. The supervisor follows its
                 // next report with SIGCONT, which cancels the stop if this check misses the report.
                 signals::raise_unless(signal, || self.channel.has_message());
             }
-            Event::Report(Report::Continued) => {}
-            Event::Report(Report::Lingering) if self.verbosity == Verbosity::Quiet => {}
-            Event::Report(Report::Lingering) => {
+            EventKind::Report(Report::Continued) => {}
+            EventKind::Report(Report::Lingering) => {
                 // A stalled stderr must not delay the renewals.
-                tokio::task::spawn_blocking(|| {
-                    output::note("note: the command has ended; holding the lock for its children");
-                });
+                if let Some(on_linger) = self.on_linger {
+                    tokio::task::spawn_blocking(on_linger);
+                }
             }
-            Event::Report(Report::Ended(outcome)) => {
+            EventKind::Report(Report::Ended(outcome)) => {
                 let _reaped = self.supervisor.wait();
                 return Some(outcome);
             }
-            Event::SupervisorDied => {
+            EventKind::SupervisorDied => {
                 let signal = self.supervisor.wait().ok().and_then(|status| status.signal());
                 self.tree.kill().await;
                 let interrupt = signal.filter(|&signal| {
@@ -161,7 +174,7 @@ impl Job {
     }
 
     /// Kills all of the command's processes, and waits until they have ended.
-    pub(crate) async fn kill(mut self) {
+    pub async fn kill(mut self) {
         self.channel.close().await;
         while let Some(report) = self.channel.receive().await {
             if let Report::Ended(_) = report {

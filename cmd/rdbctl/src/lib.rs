@@ -36,7 +36,7 @@ mod help;
 mod hints;
 mod idempotency;
 mod input;
-mod job;
+pub mod job;
 mod missing;
 mod output;
 pub mod records;

@@ -1,4 +1,7 @@
-//! Reads and writes rows in files, for `import` and `export`. Does not talk to a cluster.
+//! Reads and writes rows in files, for `rdbctl import` and `rdbctl export`.
+//!
+//! A [`Sink`] reads an input as its [`Options`] say, and passes on each [`Record`]. A [`Format`]
+//! writes each [`ExportRow`], and finds where an interrupted export ends.
 //!
 //! A row is read exactly as its author meant it, or reading fails with the line and the cause.
 //! `text` decompresses and decodes the input, `json` and `table` parse it, and [`Sink`] validates
@@ -15,15 +18,14 @@ use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 
 use api::limits::{COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_HARD_MAX};
-use api::row::Lineage;
+use api::row::{LeaseId, Lineage};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::ValueEnum;
-use client::Entry;
 
 pub use options::{CsvOptions, InputFormat, Options};
-pub(crate) use text::GZIP;
+pub use text::GZIP;
 use text::Sample;
 
 /// The longest row in a file, without JSON escapes: the largest value in base64, plus a margin.
@@ -55,6 +57,19 @@ pub struct Record {
     pub names_collection: bool,
     /// The row's version and lineage, if an etcd dump has valid ones.
     pub revisions: Option<(u64, Lineage)>,
+}
+
+/// One row to write to an export.
+#[derive(Clone, Copy, Debug)]
+pub struct ExportRow<'r> {
+    /// The row's key.
+    pub key: &'r [u8],
+    /// The row's value.
+    pub value: &'r [u8],
+    /// The time that the row has left to live, in milliseconds.
+    pub ttl_ms: Option<u64>,
+    /// The lease that the row is bound to.
+    pub lease: Option<LeaseId>,
 }
 
 /// What an etcd dump says about itself.
@@ -206,13 +221,13 @@ fn decode(text: &str, encoding: &str, what: &str) -> Result<Bytes, String> {
 const QUOTED_BYTES_MAX: usize = 60;
 
 /// Formats text from the input for a message: shortened, with control characters escaped.
-pub(crate) fn quoted(text: &str) -> String {
+fn quoted(text: &str) -> String {
     let (start, rest) = text.split_at(text.floor_char_boundary(QUOTED_BYTES_MAX));
     format!("{start:?}{}", if rest.is_empty() { "" } else { "..." })
 }
 
-/// Formats a key like [`quoted`], and escapes its bytes if it is not UTF-8.
-pub(crate) fn quoted_key(key: &[u8]) -> String {
+/// Formats a key for a message: quoted, shortened, and escaped where it is not printable text.
+pub fn quoted_key(key: &[u8]) -> String {
     if let Ok(text) = str::from_utf8(key) {
         return quoted(text);
     }
@@ -234,9 +249,8 @@ impl Format {
     }
 
     /// Appends one row with its line end. CSV has no columns for the row's lifetime.
-    pub fn write(self, to: &mut Vec<u8>, collection: &str, row: &Entry) {
-        let key = &*row.key;
-        let value = &*row.value;
+    pub fn write(self, to: &mut Vec<u8>, collection: &str, row: ExportRow<'_>) {
+        let ExportRow { key, value, .. } = row;
         let is_kept = |text: &&str| self == Self::Jsonl || table::is_safe(text);
         let text = |bytes| str::from_utf8(bytes).ok().filter(is_kept).map(Cow::Borrowed);
         let (key, value, encoding) = match text(key).zip(text(value)) {

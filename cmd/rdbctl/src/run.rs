@@ -6,17 +6,18 @@ use clap::error::ContextKind;
 use clap::{Command, CommandFactory, FromArgMatches};
 
 use crate::commands::Cli;
-use crate::error::CommandError;
+use crate::error::{CommandError, failed};
 use crate::exit::Exit;
 use crate::flags::Verbosity;
-use crate::job::supervisor;
+use crate::job::{is_supervisor, run_supervisor};
 use crate::output::{self, Output};
+use crate::runtime::block_on;
 use crate::{help, hints};
 
 /// Runs the command on this process's command line, and returns the exit code.
 pub fn run() -> Exit {
-    if supervisor::is_requested() {
-        return finish(supervisor::run(), Verbosity::Normal);
+    if is_supervisor() {
+        return finish(block_on(supervise()), Verbosity::Normal);
     }
 
     let mut root = help::grouped(Cli::command());
@@ -33,6 +34,14 @@ pub fn run() -> Exit {
         return finish(Err(error), verbosity);
     }
     finish(cli.run(matches), verbosity)
+}
+
+/// Supervises the command of the `rdbctl lock` that started this process.
+async fn supervise() -> Result<Output, CommandError> {
+    run_supervisor().await.map_err(|error| {
+        failed(&format!("cannot supervise a command: {error}"), "run `rdbctl lock` again")
+    })?;
+    Ok(Output::default())
 }
 
 /// Returns the arguments after the program's name, as text.

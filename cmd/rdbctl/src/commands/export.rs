@@ -16,11 +16,12 @@ use client::{Client, Entries, Error, Range};
 use serde_json::json;
 
 use crate::context::Connection;
+use crate::entry::millis;
 use crate::error::{CommandError, failed, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
-use crate::records::{Format, Record};
+use crate::records::{ExportRow, Format, Record};
 use crate::runtime::blocking;
 use crate::signals::interrupt;
 
@@ -165,7 +166,13 @@ impl ExportRun<'_> {
 
             let mut text = Vec::new();
             for row in rows.iter().filter(|row| Some(&*row.key) > after) {
-                self.format.write(&mut text, name, row);
+                let exported = ExportRow {
+                    key: &row.key,
+                    value: &row.value,
+                    ttl_ms: row.ttl.map(millis),
+                    lease: row.lease,
+                };
+                self.format.write(&mut text, name, exported);
                 self.rows += 1;
                 let expires = row.ttl.is_some() || row.lease.is_some();
                 self.lost_lifetimes += u64::from(expires && self.format == Format::Csv);

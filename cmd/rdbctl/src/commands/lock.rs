@@ -17,8 +17,8 @@ use tokio::time::sleep;
 use crate::context::Connection;
 use crate::error::{CommandError, failed, lost, usage};
 use crate::exit::Exit;
-use crate::job::signals::Signals;
-use crate::job::{Job, JobOutcome};
+use crate::flags::Verbosity;
+use crate::job::{Job, JobOutcome, Signals};
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::value;
@@ -102,7 +102,8 @@ async fn run_command(
     let margin = KILL_MARGIN_MAX.min(args.ttl / 10);
     let deadline = || lock.valid_until().map(|expiry: Instant| expiry - margin);
     let first = deadline().map_err(|loss| lost(&loss, "the command was not started"))?;
-    let job = Job::start(args.command.clone(), lock.token(), first, signals, connection.verbosity);
+    let on_linger = (connection.verbosity != Verbosity::Quiet).then_some(note_lingering as fn());
+    let job = Job::start(args.command.clone(), lock.token(), first, signals, on_linger);
     let mut job = job.await.map_err(cannot_supervise)?;
 
     let mut replaced = pin!(replaced(&connection.client, args, lock));
@@ -127,6 +128,10 @@ async fn run_command(
     // The caller releases the lock next, so every process must be gone first.
     job.kill().await;
     Err(lost(&loss, KILLED))
+}
+
+fn note_lingering() {
+    output::note("note: the command has ended; holding the lock for its children");
 }
 
 /// Returns as soon as another client has forcibly released the lock. If the lock cannot be watched,

@@ -45,7 +45,7 @@ pub(super) struct Start {
 
 /// A message from the supervisor.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Report {
+pub(super) enum Report {
     /// The command has this process id.
     Started(i32),
     Stopped(#[serde(with = "signals::number")] Signal),
@@ -58,7 +58,7 @@ pub(crate) enum Report {
 
 /// How a job ended.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum JobOutcome {
+pub enum JobOutcome {
     /// The command exited with this code.
     Exited(i32),
     /// This signal ended the command.

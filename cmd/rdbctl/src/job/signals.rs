@@ -26,7 +26,7 @@ const NOTIFYING: [Signal; 4] = [SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
 
 /// A signal that this process has received.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Received {
+pub(super) struct Received {
     #[serde(with = "number")]
     pub(super) signal: Signal,
     /// Whether it is known to have reached the whole process group, as a terminal's signals do.
@@ -34,14 +34,14 @@ pub(crate) struct Received {
 }
 
 /// The signals of this process.
-pub(crate) struct Signals {
+pub struct Signals {
     received: mpsc::Receiver<Received>,
     inherited_mask: SigSet,
 }
 
 impl Signals {
     /// Starts to receive signals. No other thread may exist yet, because it would not block them.
-    pub(crate) fn block() -> io::Result<Self> {
+    pub fn block() -> io::Result<Self> {
         let inherited_mask = forwarded().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
         let read = reader(forwarded())?;
         let leads_session = getsid(None) == Ok(getpid());
@@ -74,7 +74,7 @@ impl Signals {
     }
 
     /// Waits for a signal that asks this process to end. The others take their usual effect.
-    pub(crate) async fn interrupt(&mut self) {
+    pub async fn interrupt(&mut self) {
         loop {
             match self.next().await.signal {
                 signal if self.inherited_mask.contains(signal) || is_ignored(signal) => {}

@@ -19,9 +19,6 @@ use super::channel::{Channel, JobOutcome, Report, Request, Start};
 use super::signals::{ENDING, JOB_CONTROL, Received, Signals};
 use super::spawn::{Spawned, spawn};
 use super::tree::{self, Tree};
-use crate::error::{CommandError, failed};
-use crate::output::Output;
-use crate::runtime::block_on;
 
 /// The process's name. It lacks `rdbctl`, so that killing that by name spares the supervisor.
 const NAME: &str = "lock-supervisor";
@@ -61,21 +58,13 @@ pub(super) fn command(channel: UnixStream) -> Command {
 }
 
 /// Whether this process was started as a supervisor.
-pub(crate) fn is_requested() -> bool {
+pub fn is_supervisor() -> bool {
     env::args_os().skip(1).eq([FLAG])
 }
 
-/// Runs the job that rdbctl requests on stdin.
-pub(crate) fn run() -> Result<Output, CommandError> {
+/// Runs the job that rdbctl requests on stdin. It blocks signals, so no other thread may exist.
+pub async fn run_supervisor() -> io::Result<()> {
     platform::current::set_name(NAME);
-    block_on(async {
-        serve().await.map(|()| Output::default()).map_err(|error| {
-            failed(&format!("cannot supervise a command: {error}"), "run `rdbctl lock` again")
-        })
-    })
-}
-
-async fn serve() -> io::Result<()> {
     let rdbctl = getppid();
     let mut channel = Channel::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
     let Some(Request::Start(start)) = channel.receive().await else { return Ok(()) };

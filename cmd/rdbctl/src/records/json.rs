@@ -11,14 +11,13 @@ use std::fmt;
 use std::io::BufRead;
 
 use api::limits::TTL_MS_MAX;
-use client::{Entry, LeaseId};
+use api::row::LeaseId;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use super::InputFormat::{self, Consul, Etcd, Jsonl, Object};
-use super::{NOT_UTF8, Sink, at_line, decode, quoted};
-use crate::entry::millis;
+use super::{ExportRow, NOT_UTF8, Sink, at_line, decode, quoted};
 pub(super) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
@@ -62,8 +61,13 @@ enum Place {
     Kvs,
 }
 
-pub(super) fn write(to: &mut Vec<u8>, [collection, key, value, encoding]: [&str; 4], row: &Entry) {
-    let ttl_ms = row.ttl.map(|ttl| millis(ttl).max(1));
+pub(super) fn write(
+    to: &mut Vec<u8>,
+    [collection, key, value, encoding]: [&str; 4],
+    row: ExportRow<'_>,
+) {
+    // An import rejects a TTL of 0.
+    let ttl_ms = row.ttl_ms.map(|ms| ms.max(1));
     let lease = row.lease;
     serde_json::to_writer(&mut *to, &Line { collection, key, value, encoding, ttl_ms, lease })
         .expect("strings serialize to JSON");

@@ -58,9 +58,7 @@ fn fails(file: impl AsRef<[u8]>, flags: &str, words: &str) -> usize {
 
 fn exported(format: Format, key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut file = Vec::from(format.header());
-    let mut row = client::Entry::default();
-    (row.key, row.value) = (key.to_vec().into(), value.to_vec().into());
-    format.write(&mut file, "c", &row);
+    format.write(&mut file, "c", ExportRow { key, value, ttl_ms: None, lease: None });
     file
 }
 

@@ -17,7 +17,7 @@ const SAMPLE_BYTES: usize = 64 << 10;
 const SAMPLE_BYTES_MAX: usize = 16 << 20;
 
 /// The first bytes of a gzip stream.
-pub(crate) const GZIP: &[u8] = b"\x1f\x8b";
+pub const GZIP: &[u8] = b"\x1f\x8b";
 
 const IS_BACKUP: &str = "this is a backup: use `rdb restore` or `rdbctl collections restore`";
 

@@ -12,7 +12,7 @@ use crate::context::{Connection, POLL_INTERVAL};
 use crate::error::{CommandError, RequestKind};
 use crate::exit::Exit;
 use crate::flags::Verbosity;
-use crate::job::signals::Signals;
+use crate::job::Signals;
 use crate::table::escape_field;
 use crate::{missing, output};
 
