@@ -9,6 +9,7 @@ mod auth;
 mod collections;
 mod elections;
 mod error;
+mod error_code;
 mod kv;
 mod leases;
 mod monitor;
@@ -30,6 +31,7 @@ pub use auth::Auth;
 pub use collections::{Collections, Created, Description, EtcdSnapshot, LogPosition, Revised};
 pub use elections::{Candidate, Elections, Leader, Leaders, Ticket};
 pub use error::RequestError;
+pub use error_code::ErrorCode;
 pub use kv::{Ack, Bounds, Consistency, Count, Counted, Found, Get, Kv, Page, Range, Route, Scan};
 pub use leases::{
     Grant, Granted, Holder, Holders, Leases, LockLease, LockName, LockRequest, LockState, Locks,

@@ -1,5 +1,6 @@
 //! The gateway's own errors, rendered in the format of the request's route or as a gRPC status.
 
+use api::service::ErrorCode;
 use api::wire::error::{Format, Problem};
 use bytes::Bytes;
 use http_body_util::Full;
@@ -24,8 +25,8 @@ pub(crate) struct GatewayError {
     status: StatusCode,
     /// The gRPC code. Libraries retry `Unavailable` automatically, so it is never used for a
     /// request that may have taken effect, except in etcd's API.
-    code: Code,
-    name: &'static str,
+    grpc_code: Code,
+    code: ErrorCode,
     applied: &'static str,
     text: &'static str,
 }
@@ -33,8 +34,8 @@ pub(crate) struct GatewayError {
 /// The client disconnected in the middle of its request.
 pub(crate) const INCOMPLETE_BODY: GatewayError = GatewayError {
     status: StatusCode::BAD_REQUEST,
-    code: Code::Cancelled,
-    name: "bad_request",
+    grpc_code: Code::Cancelled,
+    code: ErrorCode::BadRequest,
     applied: "no",
     text: "the request body is incomplete",
 };
@@ -42,8 +43,8 @@ pub(crate) const INCOMPLETE_BODY: GatewayError = GatewayError {
 /// The client took too long to send its request.
 pub(crate) const SLOW_BODY: GatewayError = GatewayError {
     status: StatusCode::REQUEST_TIMEOUT,
-    code: Code::DeadlineExceeded,
-    name: "body_timeout",
+    grpc_code: Code::DeadlineExceeded,
+    code: ErrorCode::BodyTimeout,
     applied: "no",
     text: "the request body did not arrive within 30 s",
 };
@@ -51,8 +52,8 @@ pub(crate) const SLOW_BODY: GatewayError = GatewayError {
 /// The proxy sent a watch to the gateway, which buffers whole responses.
 pub(crate) const WATCH: GatewayError = GatewayError {
     status: StatusCode::BAD_REQUEST,
-    code: Code::FailedPrecondition,
-    name: "bad_request",
+    grpc_code: Code::FailedPrecondition,
+    code: ErrorCode::BadRequest,
     applied: "no",
     text: "the gateway cannot relay a watch; configure the proxy to send it directly to a node",
 };
@@ -60,8 +61,8 @@ pub(crate) const WATCH: GatewayError = GatewayError {
 /// Nothing was sent to any node.
 pub(crate) const UNREACHABLE: GatewayError = GatewayError {
     status: StatusCode::SERVICE_UNAVAILABLE,
-    code: Code::Unavailable,
-    name: "no_node",
+    grpc_code: Code::Unavailable,
+    code: ErrorCode::NoNode,
     applied: "no",
     text: "no node is reachable, so the request was not applied; try again",
 };
@@ -69,8 +70,8 @@ pub(crate) const UNREACHABLE: GatewayError = GatewayError {
 /// The connection to the node that had the request was lost, and no retry succeeded.
 pub(crate) const LOST: GatewayError = GatewayError {
     status: StatusCode::BAD_GATEWAY,
-    code: Code::DeadlineExceeded,
-    name: "outcome_unknown",
+    grpc_code: Code::DeadlineExceeded,
+    code: ErrorCode::OutcomeUnknown,
     applied: "unknown",
     text: "outcome unknown: lost the connection to the node; retry with the same Idempotency-Key",
 };
@@ -78,8 +79,8 @@ pub(crate) const LOST: GatewayError = GatewayError {
 /// The node that has the request did not respond in time.
 pub(crate) const TIMED_OUT: GatewayError = GatewayError {
     status: StatusCode::GATEWAY_TIMEOUT,
-    code: Code::DeadlineExceeded,
-    name: "outcome_unknown",
+    grpc_code: Code::DeadlineExceeded,
+    code: ErrorCode::OutcomeUnknown,
     applied: "unknown",
     text: "outcome unknown: no response within 12 s; retry with the same Idempotency-Key",
 };
@@ -87,8 +88,8 @@ pub(crate) const TIMED_OUT: GatewayError = GatewayError {
 /// The node's response does not fit the memory budget.
 pub(crate) const TOO_LONG: GatewayError = GatewayError {
     status: StatusCode::SERVICE_UNAVAILABLE,
-    code: Code::DeadlineExceeded,
-    name: "outcome_unknown",
+    grpc_code: Code::DeadlineExceeded,
+    code: ErrorCode::OutcomeUnknown,
     applied: "unknown",
     text: "outcome unknown: too many large responses in flight; retry with the same \
            Idempotency-Key",
@@ -96,7 +97,7 @@ pub(crate) const TOO_LONG: GatewayError = GatewayError {
 
 /// Like [`TOO_LONG`], for a request that succeeded, and so must not look like a timeout.
 pub(crate) const RESULTS_TOO_LONG: GatewayError = GatewayError {
-    code: Code::Unknown,
+    grpc_code: Code::Unknown,
     text: "the request succeeded, but the proxy has no memory for its results; to get them, retry \
            with the same Idempotency-Key",
     ..TOO_LONG
@@ -109,30 +110,30 @@ impl GatewayError {
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
             detail: self.text,
-            code: self.name,
+            code: self.code.as_str(),
             applied: self.applied,
             retryable: self.status != StatusCode::BAD_REQUEST,
             ..Problem::default()
         };
-        let (media_type, body) = format.render(&problem, self.code);
+        let (media_type, body) = format.render(&problem, self.grpc_code);
         self.response(media_type, body.into())
     }
 
     /// The same error with etcd's code and text. etcd's Go client does not repeat a write after
     /// `Unavailable`, and recognizes errors by their text.
     pub(crate) fn for_etcd(self) -> Self {
-        let text = match self.code {
+        let text = match self.grpc_code {
             Code::Unavailable => "etcdserver: no leader",
             Code::DeadlineExceeded => "etcdserver: request timed out",
             _ => return self,
         };
-        Self { status: StatusCode::SERVICE_UNAVAILABLE, code: Code::Unavailable, text, ..self }
+        Self { status: StatusCode::SERVICE_UNAVAILABLE, grpc_code: Code::Unavailable, text, ..self }
     }
 
     /// Renders the error as etcd's JSON gateway does. No text has a character that JSON escapes.
     pub(crate) fn etcd_json(self) -> HttpResponse {
         let text = self.text;
-        let code = self.code as i32;
+        let code = self.grpc_code as i32;
         let body = format!(r#"{{"error":"{text}","code":{code},"message":"{text}"}}"#);
         self.response("application/json", body.into())
     }
@@ -153,11 +154,11 @@ impl GatewayError {
     /// Renders the error as the response to a gRPC call.
     pub(crate) fn grpc(self) -> HttpResponse {
         let trailers = MetadataMap::from_headers(self.headers(GRPC_ERROR));
-        Status::with_metadata(self.code, self.text, trailers).into_http()
+        Status::with_metadata(self.grpc_code, self.text, trailers).into_http()
     }
 
     fn headers(self, error: HeaderName) -> HeaderMap {
-        let headers = [(error, self.name), (APPLIED, self.applied)];
+        let headers = [(error, self.code.as_str()), (APPLIED, self.applied)];
         headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect()
     }
 }

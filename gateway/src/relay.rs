@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::service::ErrorCode;
 use api::wire::error::Format;
 use api::wire::headers::STALLED;
 use api::wire::{etcd, is_endless};
@@ -38,10 +39,11 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// The headers with the error code (HTTP, gRPC), and the codes of a node that is not serving.
 const ERRORS: [HeaderName; 2] = [error::ERROR, error::GRPC_ERROR];
-const UNAVAILABLE: [&[u8]; 2] = [b"not_ready", b"stopping"];
+const UNAVAILABLE: [ErrorCode; 2] = [ErrorCode::NotReady, ErrorCode::Stopping];
 
 /// The codes with which a stalled node fails a request after waiting.
-const STUCK: [&[u8]; 4] = [b"no_leader", b"timeout", b"outcome_unknown", b"shard_moving"];
+const STUCK: [ErrorCode; 4] =
+    [ErrorCode::NoLeader, ErrorCode::Timeout, ErrorCode::OutcomeUnknown, ErrorCode::ShardMoving];
 
 /// The gRPC status for a method that a known service lacks.
 const GRPC_UNIMPLEMENTED: &str = "12";
@@ -162,7 +164,7 @@ fn is_stuck(response: &HttpResponse) -> bool {
     response.headers().contains_key(STALLED) && has_code(response, &STUCK)
 }
 
-fn has_code(response: &HttpResponse, codes: &[&[u8]]) -> bool {
+fn has_code(response: &HttpResponse, codes: &[ErrorCode]) -> bool {
     let mut errors = ERRORS.into_iter().filter_map(|error| response.headers().get(error));
-    errors.any(|error| codes.contains(&error.as_bytes()))
+    errors.any(|error| codes.iter().any(|code| error == code.as_str()))
 }

@@ -10,7 +10,7 @@ use crate::outcome::{Outcome, Verdict};
 use crate::query::QueryError;
 use crate::quota::QuotaUsage;
 use crate::row::LeaseId;
-use crate::service::{Applied, Unavailable};
+use crate::service::{Applied, ErrorCode, Unavailable};
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -381,47 +381,47 @@ impl RequestError {
     }
 
     /// Returns the error's stable code, as used in responses, logs and metrics.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::Unavailable(cause) => cause.code(),
-            Self::NotANumber => "not_a_number",
-            Self::Overflow => "overflow",
-            Self::ValueKeyConflict => "value_key_conflict",
-            Self::ValueTooLarge { .. } | Self::TxnTooLarge | Self::LeaseFull => "too_large",
-            Self::IdReused => "idempotency_key_reused",
-            Self::IdExpired => "request_expired",
-            Self::Untimely { .. } => "proxy_clock",
-            Self::TooManyCollections { .. } => "too_many_collections",
-            Self::TooManyIds { .. } => "busy",
-            Self::BadCursor => "bad_cursor",
-            Self::Indexing => "indexing",
-            Self::NoSuchNode { .. } => "no_such_node",
-            Self::NoSuchGroup { .. } => "no_such_group",
-            Self::NoSuchMap { .. } => "no_such_map",
-            Self::NoSuch { .. } => "not_found",
-            Self::AuthDisabled => "rights_off",
-            Self::NoGroups => "no_groups",
-            Self::ShardMoving { .. } => "shard_moving",
-            Self::ChangeRefused(_) => "change_refused",
-            Self::BackupFailed { .. } => "backup_failed",
-            Self::UpgradePending { .. } => "upgrade_pending",
-            Self::NoSuchCollection { .. } => "no_such_collection",
-            Self::NeedsOrdered { .. } => "needs_ordered",
-            Self::LayoutMismatch { .. } | Self::HistoryRequired { .. } => "layout_mismatch",
-            Self::HistoryDisabled { .. } => "history_disabled",
-            Self::QuotaExceeded { .. } => "quota_exceeded",
-            Self::Compacted { .. } => "compacted",
-            Self::Dropped => "dropped",
-            Self::FutureRevision { .. } => "future_revision",
-            Self::NoSuchLease { .. } => "no_such_lease",
-            Self::LeaseExists { .. } => "lease_exists",
-            Self::LeaseOutOfScope => "forbidden",
-            Self::TooManyLeases => "too_many_leases",
-            Self::Locked => "locked",
-            Self::NoSuchKey => "no_such_key",
-            Self::KeyTaken { .. } => "key_taken",
-            Self::Loading => "loading",
-            Self::NotEmpty => "not_empty",
+            Self::NotANumber => ErrorCode::NotANumber,
+            Self::Overflow => ErrorCode::Overflow,
+            Self::ValueKeyConflict => ErrorCode::ValueKeyConflict,
+            Self::ValueTooLarge { .. } | Self::TxnTooLarge | Self::LeaseFull => ErrorCode::TooLarge,
+            Self::IdReused => ErrorCode::IdempotencyKeyReused,
+            Self::IdExpired => ErrorCode::RequestExpired,
+            Self::Untimely { .. } => ErrorCode::ProxyClock,
+            Self::TooManyCollections { .. } => ErrorCode::TooManyCollections,
+            Self::TooManyIds { .. } => ErrorCode::Busy,
+            Self::BadCursor => ErrorCode::BadCursor,
+            Self::Indexing => ErrorCode::Indexing,
+            Self::NoSuchNode { .. } => ErrorCode::NoSuchNode,
+            Self::NoSuchGroup { .. } => ErrorCode::NoSuchGroup,
+            Self::NoSuchMap { .. } => ErrorCode::NoSuchMap,
+            Self::NoSuch { .. } => ErrorCode::NotFound,
+            Self::AuthDisabled => ErrorCode::AuthDisabled,
+            Self::NoGroups => ErrorCode::NoGroups,
+            Self::ShardMoving { .. } => ErrorCode::ShardMoving,
+            Self::ChangeRefused(_) => ErrorCode::ChangeRefused,
+            Self::BackupFailed { .. } => ErrorCode::BackupFailed,
+            Self::UpgradePending { .. } => ErrorCode::UpgradePending,
+            Self::NoSuchCollection { .. } => ErrorCode::NoSuchCollection,
+            Self::NeedsOrdered { .. } => ErrorCode::NeedsOrdered,
+            Self::LayoutMismatch { .. } | Self::HistoryRequired { .. } => ErrorCode::LayoutMismatch,
+            Self::HistoryDisabled { .. } => ErrorCode::HistoryDisabled,
+            Self::QuotaExceeded { .. } => ErrorCode::QuotaExceeded,
+            Self::Compacted { .. } => ErrorCode::Compacted,
+            Self::Dropped => ErrorCode::Dropped,
+            Self::FutureRevision { .. } => ErrorCode::FutureRevision,
+            Self::NoSuchLease { .. } => ErrorCode::NoSuchLease,
+            Self::LeaseExists { .. } => ErrorCode::LeaseExists,
+            Self::LeaseOutOfScope => ErrorCode::Forbidden,
+            Self::TooManyLeases => ErrorCode::TooManyLeases,
+            Self::Locked => ErrorCode::Locked,
+            Self::NoSuchKey => ErrorCode::NoSuchKey,
+            Self::KeyTaken { .. } => ErrorCode::KeyTaken,
+            Self::Loading => ErrorCode::Loading,
+            Self::NotEmpty => ErrorCode::NotEmpty,
         }
     }
 }

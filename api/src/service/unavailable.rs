@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::id::{GroupId, NodeId};
+use crate::service::ErrorCode;
 
 /// Why a node cannot serve a call now. Each variant says what should happen next.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -124,17 +125,17 @@ impl Unavailable {
     }
 
     /// Returns the error's stable code, as used in responses, logs and metrics.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NoLeader { .. } => "no_leader",
-            Self::NotLeader { .. } => "not_leader",
-            Self::Busy { .. } => "busy",
-            Self::Expired { .. } => "timeout",
-            Self::Unknown { .. } => "outcome_unknown",
-            Self::DiskFull { .. } | Self::NoSpaceForRequest => "disk_full",
-            Self::MapFull { .. } => "map_full",
-            Self::NotReady { .. } => "not_ready",
-            Self::Stopping => "stopping",
+            Self::NoLeader { .. } => ErrorCode::NoLeader,
+            Self::NotLeader { .. } => ErrorCode::NotLeader,
+            Self::Busy { .. } => ErrorCode::Busy,
+            Self::Expired { .. } => ErrorCode::Timeout,
+            Self::Unknown { .. } => ErrorCode::OutcomeUnknown,
+            Self::DiskFull { .. } | Self::NoSpaceForRequest => ErrorCode::DiskFull,
+            Self::MapFull { .. } => ErrorCode::MapFull,
+            Self::NotReady { .. } => ErrorCode::NotReady,
+            Self::Stopping => ErrorCode::Stopping,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use api::auth::audit::Start;
 use api::auth::{AuthStore, Change, Named, Token, TokenHash, User};
-use api::service::{Call, Consistency, RequestError};
+use api::service::{Call, Consistency, ErrorCode, RequestError};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
@@ -23,7 +23,7 @@ use crate::http::body;
 use crate::http::error::HttpError;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::http::{auth_codes, header, json};
+use crate::http::{header, json};
 use crate::request::Request;
 
 /// The parts of a request that describe a change of the auth store.
@@ -234,7 +234,7 @@ fn secret_lost() -> HttpError {
     let text = "this request id was used before, and a generated secret is shown only once; \
                 revoke the token if the first attempt created one, and send `hash` to make \
                 retries safe";
-    HttpError::new(StatusCode::CONFLICT, "secret_lost", text).unknown()
+    HttpError::new(StatusCode::CONFLICT, ErrorCode::SecretLost, text).unknown()
 }
 
 /// Authorizes the call as an administrator's. It fails while auth is disabled on this node.
@@ -253,10 +253,10 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
     let Some(code) = header::single(&head.headers, &ADMIN_CODE)?.cloned() else {
         return Err(match guard.principal(Consistency::Linearizable) {
             Ok(Some(caller)) if caller.is_known() => principal::forbidden(why.to_owned()),
-            Err(wrong) if wrong.code == auth_codes::UNKNOWN_TOKEN => {
+            Err(wrong) if wrong.code == ErrorCode::UnknownToken => {
                 guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await
             }
-            _ => HttpError::new(StatusCode::UNAUTHORIZED, auth_codes::UNAUTHENTICATED, why),
+            _ => HttpError::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthenticated, why),
         });
     };
     let state = Arc::clone(&guard.state);
@@ -268,7 +268,7 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
         return Ok("operator:code".to_owned());
     }
     let text = format!("this is not the one-time code of {node}; read its file admin-code again");
-    let wrong = HttpError::new(StatusCode::UNAUTHORIZED, auth_codes::WRONG_CODE, text);
+    let wrong = HttpError::new(StatusCode::UNAUTHORIZED, ErrorCode::WrongCode, text);
     Err(guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await)
 }
 

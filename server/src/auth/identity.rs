@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api::Unavailable;
 use api::auth::{AuthStore, Enforcement};
-use api::service::Consistency;
+use api::service::{Consistency, ErrorCode};
 use axum::http::StatusCode;
 
 use super::credentials::Credentials;
@@ -103,7 +103,8 @@ impl Identity {
             Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
                 let text = "this node's roles and tokens may be outdated, so it serves no stale \
                             reads; use another node, or a linearizable read";
-                let error = HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "rights_old", text);
+                let error =
+                    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::AuthOutdated, text);
                 Err(HttpError { retryable: true, ..error })
             }
             Enforcement::On { auth, .. } => Ok(Some(auth)),
@@ -151,10 +152,10 @@ mod tests {
         let mut auth = store();
         let identity = admitted(&auth, Some("app"), None);
         assert!(matches!(identity.principal_at(&auth, 99), Ok(Cow::Borrowed(_))));
-        assert_eq!(identity.principal_at(&auth, 100).unwrap_err().code, "token_expired");
+        assert_eq!(identity.principal_at(&auth, 100).unwrap_err().code.as_str(), "token_expired");
         let revoke = Change::RevokeToken(TokenHash::of("app").id());
         Arc::make_mut(&mut auth).apply(&revoke, 1).unwrap();
-        assert_eq!(identity.principal_at(&auth, 1).unwrap_err().code, "unknown_token");
+        assert_eq!(identity.principal_at(&auth, 1).unwrap_err().code.as_str(), "unknown_token");
     }
 
     #[test]

@@ -6,14 +6,13 @@ use api::auth::{ANONYMOUS, AuthStore, EVERYTHING, Permission, Role, TokenId};
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, TOKEN_USE_INTERVAL};
 use api::query::Lease;
 use api::row::KeyRange;
-use api::service::{OutsideId, Write};
+use api::service::{ErrorCode, OutsideId, Write};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
 use certificates::subject::{ROLE_ADMIN, ROLE_CLIENT};
 
 use super::credentials::Credentials;
 use super::range;
-use crate::http::auth_codes::{FORBIDDEN, TOKEN_EXPIRED, UNAUTHENTICATED, UNKNOWN_TOKEN};
 use crate::http::error::HttpError;
 
 /// What a route requires before it reads a request's body.
@@ -104,10 +103,11 @@ impl Principal {
                 return Ok(with(PrincipalKind::Token, ["user:", &user.name].concat(), &user.role));
             }
 
-            let unknown = || unauthorized(UNKNOWN_TOKEN, "this token is unknown, or was revoked");
+            let unknown =
+                || unauthorized(ErrorCode::UnknownToken, "this token is unknown, or was revoked");
             let token = auth.token(hash).ok_or_else(unknown)?;
             if token.has_expired(now_ms) {
-                return Err(unauthorized(TOKEN_EXPIRED, "this token has expired"));
+                return Err(unauthorized(ErrorCode::TokenExpired, "this token has expired"));
             }
 
             let unused_ms = token.last_used_ms.map(|at| u128::from(now_ms.saturating_sub(at)));
@@ -264,7 +264,7 @@ impl Principal {
     }
 }
 
-fn unauthorized(code: &'static str, why: &str) -> HttpError {
+fn unauthorized(code: ErrorCode, why: &str) -> HttpError {
     let text = format!("{why}; an administrator can create one with `rdbctl auth token create`");
     HttpError::new(StatusCode::UNAUTHORIZED, code, text)
 }
@@ -272,9 +272,9 @@ fn unauthorized(code: &'static str, why: &str) -> HttpError {
 /// Returns the error for a request without usable credentials.
 fn unauthenticated(why: &str) -> HttpError {
     let text = format!("{why}; send `Authorization: Bearer TOKEN`, or a certificate with a role");
-    HttpError::new(StatusCode::UNAUTHORIZED, UNAUTHENTICATED, text)
+    HttpError::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthenticated, text)
 }
 
 pub(crate) fn forbidden(text: String) -> HttpError {
-    HttpError::new(StatusCode::FORBIDDEN, FORBIDDEN, text)
+    HttpError::new(StatusCode::FORBIDDEN, ErrorCode::Forbidden, text)
 }

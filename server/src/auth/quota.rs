@@ -15,7 +15,7 @@ use api::limits::{
     CERTIFICATES_MAX, ETCD_SNAPSHOTS_MAX, QUEUE_BYTES_MAX, QUEUE_PERCENT_DEFAULT, SCANS_MAX,
     TOKENS_MAX,
 };
-use api::service::Tenant;
+use api::service::{ErrorCode, Tenant};
 use axum::http::StatusCode;
 use parking_lot::Mutex;
 use runtime::budget::MemoryBudget;
@@ -25,7 +25,6 @@ use tokio::time::Instant;
 use super::pool::Pool;
 use super::principal::{Names, Principal};
 use super::rate::RateLimiter;
-use crate::http::auth_codes::{OVER_SHARE, RATE_LIMITED};
 use crate::http::error::HttpError;
 use crate::options::{GRPC_STREAMS_MAX, Options};
 
@@ -224,7 +223,8 @@ impl Quota {
             && let Some(wait) = debt.checked_sub(BURST)
         {
             let retry_after_ms = u64::try_from(wait.as_millis() + 1).unwrap_or(u64::MAX);
-            let error = slow_down(RATE_LIMITED, format!("this client is over its {limit}"));
+            let error =
+                slow_down(ErrorCode::RateLimited, format!("this client is over its {limit}"));
             return Err(HttpError { retry_after_ms, ..error });
         }
         charge(&mut limiters, Limit::RequestsPerSecond, 1);
@@ -247,12 +247,15 @@ impl Share {
     fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, HttpError> {
         let units = u32::try_from(units.min(self.size)).unwrap_or(u32::MAX);
         Arc::clone(&self.free).try_acquire_many_owned(units).map_err(|_| {
-            slow_down(OVER_SHARE, format!("this client has used up its share of the {}", self.of))
+            slow_down(
+                ErrorCode::OverShare,
+                format!("this client has used up its share of the {}", self.of),
+            )
         })
     }
 }
 
-fn slow_down(code: &'static str, why: String) -> HttpError {
+fn slow_down(code: ErrorCode, why: String) -> HttpError {
     let text = format!("{why}; back off, or have an administrator change its role's limits");
     HttpError { retryable: true, ..HttpError::new(StatusCode::TOO_MANY_REQUESTS, code, text) }
 }

@@ -6,12 +6,12 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use api::service::ErrorCode;
 use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::rate::RateLimiter;
-use crate::http::auth_codes::TOO_MANY_GUESSES;
 use crate::http::error::HttpError;
 use crate::http::proxy::peer_of;
 
@@ -40,7 +40,7 @@ impl AuthThrottle {
         let Some(wait) = self.wait(address, Instant::now()) else {
             let text = "too many failed authentication attempts from this address; check your \
                         token or code";
-            return HttpError::new(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_GUESSES, text);
+            return HttpError::new(StatusCode::TOO_MANY_REQUESTS, ErrorCode::TooManyGuesses, text);
         };
         sleep(wait).await;
         error

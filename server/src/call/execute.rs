@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use api::Applied;
+use api::service::ErrorCode;
 use axum::http::StatusCode;
 use futures::future::BoxFuture;
 use runtime::budget::Reservation;
@@ -87,13 +88,17 @@ impl ServerState {
                 self.counters.panics.add();
                 error!("a request handler panicked");
                 let text = "internal error: the request's outcome is unknown";
-                let error =
-                    HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal_error", text);
+                let error = HttpError::new(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    ErrorCode::InternalError,
+                    text,
+                );
                 Err(HttpError { applied, ..error })
             }
             Err(_) => {
                 let text = format!("outcome unknown: no response within {time:?}");
-                let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", text);
+                let error =
+                    HttpError::new(StatusCode::GATEWAY_TIMEOUT, ErrorCode::OutcomeUnknown, text);
                 Err(HttpError { applied, retryable: true, ..error })
             }
         }

@@ -29,7 +29,7 @@ impl ServerState {
         result: Result<&'static str, &HttpError>,
     ) {
         let op = timer.op();
-        let code = result.unwrap_or_else(|error| error.code);
+        let code = result.unwrap_or_else(|error| error.code.as_str());
         timer.finish(code);
         trace.set_result(op, code);
 

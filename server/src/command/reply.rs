@@ -6,7 +6,7 @@
 //! omits the value and says so in a header.
 
 use api::outcome::Value;
-use api::service::{Ack, Found, Page, Row, Write, WriteResult, Written};
+use api::service::{Ack, ErrorCode, Found, Page, Row, Write, WriteResult, Written};
 use axum::http::StatusCode;
 use serde::Serialize;
 
@@ -144,7 +144,7 @@ fn triple<'a>(
         (Ok(key), Ok(value)) => Ok(Triple { key, value, ..absent(collection) }),
         _ => Err(HttpError::new(
             StatusCode::CONFLICT,
-            "not_text",
+            ErrorCode::NotText,
             "a row's key or value is not UTF-8, so JSON cannot represent it: read it with the API \
              that wrote it",
         )),

@@ -4,7 +4,7 @@
 //! change the meaning belongs to the action. An error names the field, and says how to fix it.
 
 use api::limits::KEY_BYTES_MAX;
-use api::service::{Bounds, Consistency, Range, Write};
+use api::service::{Bounds, Consistency, ErrorCode, Range, Write};
 use api::{Condition, Operation};
 use bytes::Bytes;
 
@@ -106,8 +106,8 @@ impl Verb {
     pub(crate) fn for_action(action: Option<&str>) -> Result<&'static Self, HttpError> {
         VERBS.iter().find(|verb| Some(verb.name) == action).ok_or_else(|| {
             let (code, problem) = match action {
-                None | Some("") => ("bad_request", "missing"),
-                Some(_) => ("unknown_action", "unknown"),
+                None | Some("") => (ErrorCode::BadRequest, "missing"),
+                Some(_) => (ErrorCode::UnknownAction, "unknown"),
             };
             let shown =
                 |name: &str| if name.contains(' ') { format!("{name:?}") } else { name.into() };

@@ -1,6 +1,6 @@
 //! Serves Ravel's `/put`, `/get` and `/delete`. A row stores its value's JSON text verbatim.
 
-use api::service::{Call, Consistency, Get, RequestError};
+use api::service::{Call, Consistency, ErrorCode, Get, RequestError};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -139,7 +139,7 @@ async fn read(guard: &Guard, call: Call, key: &str) -> Result<Reply, HttpError> 
     };
     let val = serde_json::from_slice(&row.value).map_err(|_| {
         let text = format!("the value is not JSON; read it at /v1/kv/{COLLECTION}, or replace it");
-        HttpError::new(StatusCode::CONFLICT, "not_json", text)
+        HttpError::new(StatusCode::CONFLICT, ErrorCode::NotJson, text)
     })?;
     let body = RavelRow { key: key.to_owned(), val: Some(val), value: None };
     Ok(Reply::json(&body).with_row(found.route.as_ref(), row.version))

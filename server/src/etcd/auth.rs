@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::auth::{AuthStore, TokenHash};
 use api::limits::PASSWORD_BYTES_MAX;
+use api::service::ErrorCode;
 use api::wire::etcd::auth_server::Auth;
 use api::wire::etcd::{
     AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
@@ -18,7 +19,6 @@ use crate::auth::credentials::Credentials;
 use crate::auth::identity::Identity;
 use crate::clock::now_ms;
 use crate::grpc::call::GrpcResult;
-use crate::http::auth_codes::UNKNOWN_TOKEN;
 use crate::http::error::HttpError;
 
 const FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
@@ -76,10 +76,10 @@ fn auth_store(store: &Store) -> Result<Option<Arc<AuthStore>>, Error> {
 }
 
 async fn throttled_failure(store: &Store) -> Error {
-    let failure = HttpError::new(StatusCode::UNAUTHORIZED, UNKNOWN_TOKEN, FAILED);
+    let failure = HttpError::new(StatusCode::UNAUTHORIZED, ErrorCode::UnknownToken, FAILED);
     let error = store.state.auth_throttle.slow_down(store.credentials().address, failure).await;
     match error.code {
-        UNKNOWN_TOKEN => Error::from(error).reworded(Code::InvalidArgument, FAILED),
+        ErrorCode::UnknownToken => Error::from(error).reworded(Code::InvalidArgument, FAILED),
         _ => error.into(),
     }
 }

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::error::Error as _;
 use std::sync::Arc;
 
+use api::service::ErrorCode;
 use api::txn::InvalidTxn;
 use api::{Applied, Unavailable};
 use axum::http::StatusCode;
@@ -57,7 +58,7 @@ impl Error {
     }
 
     pub(super) fn too_large() -> Self {
-        let cause = HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", TOO_LARGE);
+        let cause = HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, TOO_LARGE);
         Self { cause: cause.into(), code: Some(Code::InvalidArgument) }
     }
 
@@ -66,7 +67,7 @@ impl Error {
     }
 
     pub(super) fn no_such_lease() -> Self {
-        HttpError::new(StatusCode::NOT_FOUND, "no_such_lease", LEASE_NOT_FOUND).into()
+        HttpError::new(StatusCode::NOT_FOUND, ErrorCode::NoSuchLease, LEASE_NOT_FOUND).into()
     }
 
     /// The error of a write that committed, but whose results cannot be sent. A response without
@@ -76,7 +77,8 @@ impl Error {
     pub(super) fn results_lost() -> Self {
         let text = "the transaction committed, but its results are too large or could not be read; \
                     do not repeat it, and read the keys instead";
-        let cause = HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "results_omitted", text);
+        let cause =
+            HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, ErrorCode::ResultsOmitted, text);
         Self { cause: cause.unknown().into(), code: Some(Code::Unknown) }
     }
 
@@ -108,22 +110,30 @@ impl Error {
         let (code, text) = match (self.code, cause.code) {
             (Some(code), _) => own(code),
             // These are the outcomes of commands, so every attempt of a request has the same one.
-            (_, "compacted" | "dropped") => (Code::OutOfRange, COMPACTED),
-            (_, "future_revision") => {
+            (_, ErrorCode::Compacted | ErrorCode::Dropped) => (Code::OutOfRange, COMPACTED),
+            (_, ErrorCode::FutureRevision) => {
                 (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision")
             }
-            (_, "no_such_key") => (Code::InvalidArgument, KEY_NOT_FOUND),
-            (_, "no_such_lease") => (Code::NotFound, LEASE_NOT_FOUND),
-            (_, "lease_exists") => (Code::FailedPrecondition, "etcdserver: lease already exists"),
-            (_, "too_large") => own(Code::InvalidArgument),
+            (_, ErrorCode::NoSuchKey) => (Code::InvalidArgument, KEY_NOT_FOUND),
+            (_, ErrorCode::NoSuchLease) => (Code::NotFound, LEASE_NOT_FOUND),
+            (_, ErrorCode::LeaseExists) => {
+                (Code::FailedPrecondition, "etcdserver: lease already exists")
+            }
+            (_, ErrorCode::TooLarge) => own(Code::InvalidArgument),
             _ if cause.applied == Applied::Unknown => (Code::Unavailable, TIMED_OUT),
-            (_, "timeout" | "outcome_unknown" | "shard_moving") => (Code::Unavailable, TIMED_OUT),
-            (_, "no_leader" | "not_leader") => (Code::Unavailable, NO_LEADER),
-            (_, "stopping") => (Code::Unavailable, "etcdserver: server stopped"),
-            (_, "needs_ordered" | "layout_mismatch") => (Code::FailedPrecondition, NOT_ORDERED),
-            (_, "no_such_collection") => own(Code::FailedPrecondition),
-            (_, "unauthenticated") => (Code::InvalidArgument, "etcdserver: user name is empty"),
-            (_, "forbidden") => (Code::PermissionDenied, "etcdserver: permission denied"),
+            (_, ErrorCode::Timeout | ErrorCode::OutcomeUnknown | ErrorCode::ShardMoving) => {
+                (Code::Unavailable, TIMED_OUT)
+            }
+            (_, ErrorCode::NoLeader | ErrorCode::NotLeader) => (Code::Unavailable, NO_LEADER),
+            (_, ErrorCode::Stopping) => (Code::Unavailable, "etcdserver: server stopped"),
+            (_, ErrorCode::NeedsOrdered | ErrorCode::LayoutMismatch) => {
+                (Code::FailedPrecondition, NOT_ORDERED)
+            }
+            (_, ErrorCode::NoSuchCollection) => own(Code::FailedPrecondition),
+            (_, ErrorCode::Unauthenticated) => {
+                (Code::InvalidArgument, "etcdserver: user name is empty")
+            }
+            (_, ErrorCode::Forbidden) => (Code::PermissionDenied, "etcdserver: permission denied"),
             _ => match (cause.status, grpc_code(cause)) {
                 (StatusCode::INSUFFICIENT_STORAGE, code) => {
                     (code, "etcdserver: mvcc: database space exceeded")

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::limits::BODY_BYTES_FRAME;
+use api::service::ErrorCode;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::{Buf, Bytes, BytesMut};
@@ -200,7 +201,7 @@ impl From<Unread> for Error {
             Unread::Busy => HttpError::busy("busy: too many large requests; try again").into(),
             Unread::Slow(time) => {
                 let text = format!("the request did not arrive within {time:?}");
-                HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text).into()
+                HttpError::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::BodyTimeout, text).into()
             }
         }
     }

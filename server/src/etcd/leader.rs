@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use api::service::ErrorCode;
 use axum::http::{HeaderMap, StatusCode};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
@@ -30,7 +31,12 @@ pub(super) fn is_required(headers: &HeaderMap) -> bool {
 /// Fails if the call requires a leader, and this node has none for the store.
 pub(super) fn check(store: &Store) -> Result<(), Error> {
     if store.requires_leader && store.state.service.lacks_leader(&store.name) {
-        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "no_leader", NO_LEADER).into());
+        return Err(HttpError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::NoLeader,
+            NO_LEADER,
+        )
+        .into());
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::limits::LEASE_TTL_MS;
-use api::service::Grant;
+use api::service::{ErrorCode, Grant};
 use api::wire::etcd as wire;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -154,7 +154,7 @@ async fn renew(
 
 fn existing<T>(result: Result<T, HttpError>) -> Result<Option<T>, HttpError> {
     match result {
-        Err(error) if error.code == "no_such_lease" => Ok(None),
+        Err(error) if error.code == ErrorCode::NoSuchLease => Ok(None),
         result => result.map(Some),
     }
 }

@@ -45,6 +45,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::service::ErrorCode;
 use api::wire::etcd as wire;
 use axum::Router;
 use axum::body::Body;
@@ -174,7 +175,7 @@ impl Exchange {
         if self.protocol == Protocol::Grpc && !self.has_grpc_content() {
             let text = "a gRPC call needs the content type application/grpc";
             let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            return Err(HttpError::new(status, "bad_request", text).into());
+            return Err(HttpError::new(status, ErrorCode::BadRequest, text).into());
         }
         Ok(())
     }

@@ -133,7 +133,7 @@ pub(super) fn error(protocol: Protocol, error: &Error) -> Response {
     Reply::json(&json!({"error": text, "code": code as i32, "message": text}))
         .status(http_status(code))
         .with(header::APPLIED, error.cause().applied_text())
-        .with(header::ERROR, error.cause().code)
+        .with(header::ERROR, error.cause().code.as_str())
         .into_response()
 }
 

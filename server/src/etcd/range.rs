@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api::limits::RANGE_ROWS_MAX;
 use api::row::KeyRange;
-use api::service::Count;
+use api::service::{Count, ErrorCode};
 use api::txn::{OpResult, RangeRead, Txn, TxnOp};
 use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
 use bytes::Bytes;
@@ -109,7 +109,7 @@ pub(super) async fn range(session: &Arc<Session>, request: RangeRequest) -> Resu
             // revision, so a newer one will do.
             Err(error)
                 if selection.revision.is_none()
-                    && error.cause().code == "compacted"
+                    && error.cause().code == ErrorCode::Compacted
                     && Instant::now() < deadline => {}
             result => return result,
         }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use api::limits::ETCD_WRITE_RESULT_BYTES_MAX;
-use api::service::{Call, Consistency, Transacted, Transaction};
+use api::service::{Call, Consistency, ErrorCode, Transacted, Transaction};
 use api::txn::Txn;
 use api::wire::etcd::{DEFAULT_STORE, ResponseHeader};
 use api::wire::headers::COLLECTION;
@@ -162,7 +162,7 @@ impl Session {
             .execute(self.guard.pool, store.call.timeout, writes, Reservation::default(), call)
             .await;
         // A later page of a range fails after its request was counted as a success.
-        Ok(result.inspect_err(|error| self.guard.trace.set_result(NO_OP, error.code))?)
+        Ok(result.inspect_err(|error| self.guard.trace.set_result(NO_OP, error.code.as_str()))?)
     }
 
     /// Like [`Self::run`], for a call that fails if the store does not exist. The store is then
@@ -178,7 +178,7 @@ impl Session {
     {
         self.run(writes, move |session, call, name| async move {
             match attempt(Arc::clone(&session), call.clone(), name.clone()).await {
-                Err(error) if error.code == "no_such_collection" => {}
+                Err(error) if error.code == ErrorCode::NoSuchCollection => {}
                 result => return result,
             }
             session.guard.create_store(Call::within(call.timeout), name.clone()).await?;

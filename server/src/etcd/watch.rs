@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use api::service::WatchMessage;
+use api::service::{ErrorCode, WatchMessage};
 use api::wire::etcd::watch_request::RequestUnion;
 use api::wire::etcd::{self as wire, WatchResponse};
 use axum::http::HeaderMap;
@@ -297,7 +297,7 @@ fn canceled(cancel_reason: String) -> WatchResponse {
 }
 
 fn is_compacted(error: &Error) -> bool {
-    matches!(error.cause().code, "compacted" | "dropped")
+    matches!(error.cause().code, ErrorCode::Compacted | ErrorCode::Dropped)
 }
 
 /// The reason for canceling a watch, in the form that Go's client compares. If the node is

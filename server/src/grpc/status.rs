@@ -1,6 +1,7 @@
 //! Converts errors to gRPC statuses.
 
 use api::Applied;
+use api::service::ErrorCode;
 use api::wire::kv;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::metadata::MetadataMap;
@@ -21,7 +22,7 @@ const OLDEST_REVISION: HeaderName = HeaderName::from_static("rdb-oldest-revision
 /// Returns the status of a failed call.
 pub(crate) fn from_error(error: &HttpError) -> Status {
     let mut trailers = HeaderMap::new();
-    trailers.insert(CODE, HeaderValue::from_static(error.code));
+    trailers.insert(CODE, HeaderValue::from_static(error.code.as_str()));
     trailers.insert(header::APPLIED, HeaderValue::from_static(error.applied_text()));
     if error.retry_after_ms > 0 {
         trailers.insert(PUSHBACK, error.retry_after_ms.into());
@@ -39,9 +40,9 @@ pub(crate) fn from_error(error: &HttpError) -> Status {
 pub(super) fn complete(response: &mut HeaderMap, is_repeat: bool) {
     let Some(status) = response.get(Status::GRPC_STATUS) else { return };
     let is_too_large = Code::from_bytes(status.as_bytes()) == Code::OutOfRange;
-    let code = if is_too_large { "too_large" } else { "bad_request" };
+    let code = if is_too_large { ErrorCode::TooLarge } else { ErrorCode::BadRequest };
     let applied = if is_repeat { "unknown" } else { "no" };
-    for (name, value) in [(header::APPLIED, applied), (CODE, code)] {
+    for (name, value) in [(header::APPLIED, applied), (CODE, code.as_str())] {
         response.entry(name).or_insert(HeaderValue::from_static(value));
     }
 }
@@ -49,7 +50,7 @@ pub(super) fn complete(response: &mut HeaderMap, is_repeat: bool) {
 /// Returns the response to a failed request on a stream.
 pub(super) fn message(error: HttpError) -> kv::Refused {
     kv::Refused {
-        code: error.code.to_owned(),
+        code: error.code.as_str().to_owned(),
         message: error.text.into_owned(),
         unknown: error.applied == Applied::Unknown,
         retryable: error.retryable,

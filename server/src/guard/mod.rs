@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 
 use api::auth::audit::Actor;
 use api::limits::TXN_RESULT_BYTES_MAX;
-use api::service::{Call, Consistency, Tenant};
+use api::service::{Call, Consistency, ErrorCode, Tenant};
 use runtime::account::Account;
 use runtime::budget::MemoryBudget;
 
@@ -40,7 +40,6 @@ use crate::auth::principal::{Need, Principal};
 use crate::auth::quota::{Allowance, SharePermit};
 use crate::auth::reserve::ReserveUse;
 use crate::auth::revocation::Revocation;
-use crate::http::auth_codes::UNKNOWN_TOKEN;
 use crate::http::context::RequestContext;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
@@ -218,7 +217,7 @@ impl ServerState {
     /// Delays an error of [`Guard::new`], if it is for an unknown token from `address`.
     async fn throttled(&self, address: IpAddr, error: HttpError) -> HttpError {
         match error.code {
-            UNKNOWN_TOKEN => self.auth_throttle.slow_down(address, error).await,
+            ErrorCode::UnknownToken => self.auth_throttle.slow_down(address, error).await,
             _ => error,
         }
     }

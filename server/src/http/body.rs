@@ -3,6 +3,7 @@
 //! A declared length over the limit is rejected before anything is read. A body without a declared
 //! length is cut off at the limit. Memory is reserved as bytes arrive, not as they are declared.
 
+use api::service::ErrorCode;
 use axum::body::{Body, HttpBody};
 use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
@@ -86,7 +87,7 @@ pub(crate) async fn receive(
 
     timeout(time, collect).await.unwrap_or_else(|_| {
         let text = format!("the request body did not arrive within {time:?}");
-        let error = HttpError::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", text);
+        let error = HttpError::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::BodyTimeout, text);
         Err(HttpError { retryable: true, ..error })
     })
 }

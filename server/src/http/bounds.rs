@@ -8,7 +8,7 @@ use api::limits::{
 };
 use api::listing::{Delimiter, Projection};
 use api::row::{LeaseId, Lifetime};
-use api::service::{Consistency, InvalidWrite, Transaction, Write};
+use api::service::{Consistency, ErrorCode, InvalidWrite, Transaction, Write};
 use api::txn::{InvalidTxn, Keep, Txn, TxnOp};
 use api::{Condition, Operation};
 use axum::http::StatusCode;
@@ -99,10 +99,10 @@ pub(crate) fn transaction(
         match invalid {
             InvalidTxn::Value(max) => HttpError::too_large(&text, max),
             InvalidTxn::TooLarge => {
-                HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", text)
+                HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, text)
             }
             InvalidTxn::DuplicateKey(_) => {
-                HttpError::new(StatusCode::BAD_REQUEST, "duplicate_key", text)
+                HttpError::new(StatusCode::BAD_REQUEST, ErrorCode::DuplicateKey, text)
             }
             _ => HttpError::bad_request(text),
         }

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use api::service::RequestError;
+use api::service::{ErrorCode, RequestError};
 use api::wire::error::{Format, Problem};
 use api::{Applied, Unavailable};
 use axum::http::StatusCode;
@@ -24,7 +24,7 @@ const RETRY_SECONDS_MIN: u64 = 1;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HttpError {
     pub(crate) status: StatusCode,
-    pub(crate) code: &'static str,
+    pub(crate) code: ErrorCode,
     pub(crate) text: Cow<'static, str>,
     pub(crate) applied: Applied,
     /// Whether the same request may succeed later, at this node or another.
@@ -50,7 +50,7 @@ impl HttpError {
     /// An error for a request that was not applied, and that a retry cannot fix.
     pub(crate) fn new(
         status: StatusCode,
-        code: &'static str,
+        code: ErrorCode,
         text: impl Into<Cow<'static, str>>,
     ) -> Self {
         Self {
@@ -68,12 +68,12 @@ impl HttpError {
 
     /// The request is invalid.
     pub(crate) fn bad_request(text: impl Into<Cow<'static, str>>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "bad_request", text)
+        Self::new(StatusCode::BAD_REQUEST, ErrorCode::BadRequest, text)
     }
 
     /// The row or path does not exist.
     pub(crate) fn not_found(text: &'static str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, "not_found", text)
+        Self::new(StatusCode::NOT_FOUND, ErrorCode::NotFound, text)
     }
 
     /// The body has a `Content-Encoding`.
@@ -84,20 +84,24 @@ impl HttpError {
 
     /// The route has no such method.
     pub(crate) fn wrong_method() -> Self {
-        Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "http method not allowed")
+        Self::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            ErrorCode::MethodNotAllowed,
+            "http method not allowed",
+        )
     }
 
     /// Something exceeds `max` bytes, a limit that follows from the value size limit.
     pub(crate) fn too_large(text: &str, max: usize) -> Self {
         let setting = "limits.value_bytes_max";
         let text = format!("{text} (setting {setting})");
-        let error = Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", text);
+        let error = Self::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, text);
         Self { limit: Some(Limit { max, setting: Some(setting) }), ..error }
     }
 
     /// The node is overloaded, and the client should retry later.
     pub(crate) fn busy(text: impl Into<Cow<'static, str>>) -> Self {
-        let error = Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", text);
+        let error = Self::new(StatusCode::TOO_MANY_REQUESTS, ErrorCode::Busy, text);
         Self { retryable: true, ..error }
     }
 
@@ -151,9 +155,10 @@ impl HttpError {
     pub(crate) fn reply(&self, format: Format) -> Reply {
         let (media_type, body) = format.render(&self.problem(), grpc_code(self));
         let mut reply = Reply::new(media_type, body).status(self.status);
-        reply.code = self.code;
-        let mut reply =
-            reply.with(header::APPLIED, self.applied_text()).with(header::ERROR, self.code);
+        reply.code = self.code.as_str();
+        let mut reply = reply
+            .with(header::APPLIED, self.applied_text())
+            .with(header::ERROR, self.code.as_str());
         match self.status {
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
                 let seconds = self.retry_after_ms.div_ceil(1000).max(RETRY_SECONDS_MIN);
@@ -182,7 +187,7 @@ impl HttpError {
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
             detail: &self.text,
-            code: self.code,
+            code: self.code.as_str(),
             applied: self.applied_text(),
             retryable: self.retryable,
             limit: self.limit.map(|limit| limit.max),

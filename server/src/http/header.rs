@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::RequestId;
 use api::limits::IDEMPOTENCY_KEY_BYTES_MAX;
-use api::service::{OutsideId, Route};
+use api::service::{ErrorCode, OutsideId, Route};
 use api::wire::headers::quality;
 use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -150,7 +150,7 @@ pub(crate) fn grpc_timeout(headers: &HeaderMap, max: Duration) -> Result<Duratio
         Some(requested) if requested >= GRPC_TIMEOUT_MIN => Ok(max.min(requested)),
         Some(_) => {
             let text = "the call's deadline has passed; set a later one";
-            let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, "timeout", text);
+            let error = HttpError::new(StatusCode::GATEWAY_TIMEOUT, ErrorCode::Timeout, text);
             Err(HttpError { retryable: true, ..error })
         }
         None => Err(HttpError::bad_request("header grpc-timeout must be a time, such as 500m")),

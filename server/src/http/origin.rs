@@ -8,6 +8,7 @@
 //! `Access-Control-Allow-Credentials` is never sent, so a page cannot read with the browser's
 //! client certificate.
 
+use api::service::ErrorCode;
 use api::wire::headers::{PROXY_HOST, PROXY_REQUEST};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -80,7 +81,7 @@ impl Origin {
             }
             _ => return Ok(()),
         };
-        Err(HttpError::new(StatusCode::FORBIDDEN, "foreign_origin", text))
+        Err(HttpError::new(StatusCode::FORBIDDEN, ErrorCode::ForeignOrigin, text))
     }
 
     /// The response to an allowed page's preflight, which has no credentials. It permits any

@@ -254,7 +254,7 @@ mod tests {
         drop(first);
         let _unread = chunks.next().await.unwrap().unwrap();
         let error = chunks.next().await.unwrap().unwrap_err();
-        assert_eq!((error.code, error.applied), ("busy", Applied::Unknown));
+        assert_eq!((error.code.as_str(), error.applied), ("busy", Applied::Unknown));
         assert!(chunks.next().await.is_none());
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::metrics::Distribution;
+use api::service::ErrorCode;
 use parking_lot::Mutex;
 use runtime::meter::DurationHistogram;
 use tokio::time::Instant;
@@ -35,7 +36,7 @@ pub(crate) const NO_OP: &str = "none";
 pub(crate) const OK: &str = "ok";
 
 /// The result of a write whose condition did not hold.
-pub(crate) const MISMATCH: &str = "mismatch";
+pub(crate) const MISMATCH: &str = ErrorCode::Mismatch.as_str();
 
 /// The result of a request whose client disconnected before the response.
 pub(crate) const CLIENT_GONE: &str = "client_gone";

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::outcome::Value;
 use api::row::Lifetime;
-use api::service::{Call, Get, Write, WriteResult};
+use api::service::{Call, ErrorCode, Get, Write, WriteResult};
 use api::wire::error::Format;
 use api::{Condition, Operation};
 use axum::http::header::{CACHE_CONTROL, CONTENT_RANGE, ETAG, X_CONTENT_TYPE_OPTIONS};
@@ -20,7 +20,6 @@ use crate::http::error::HttpError;
 use crate::http::header;
 use crate::http::query::{self, Query};
 use crate::http::reply::Reply;
-use crate::metrics::requests::MISMATCH;
 use crate::request::Request;
 
 /// Handles `PUT`, `POST` and `DELETE` of a row.
@@ -133,7 +132,7 @@ async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), H
     let condition = Preconditions::from_headers(&head.headers)?.condition();
     if head.method == Method::POST && condition != Condition::Always {
         let text = "If-Match and If-None-Match are for PUT and DELETE: leave them out";
-        return Err(HttpError { code: "not_supported", ..HttpError::bad_request(text) });
+        return Err(HttpError { code: ErrorCode::NotSupported, ..HttpError::bad_request(text) });
     }
     if header::is_encoded(&head.headers) {
         return Err(HttpError::encoded());
@@ -222,5 +221,6 @@ fn no_row() -> Reply {
 
 fn failed() -> Reply {
     let text = "If-Match or If-None-Match does not hold; ETag has the row's version, if it exists";
-    HttpError::new(StatusCode::PRECONDITION_FAILED, MISMATCH, text).reply(Format::Problem)
+    HttpError::new(StatusCode::PRECONDITION_FAILED, ErrorCode::Mismatch, text)
+        .reply(Format::Problem)
 }

@@ -86,7 +86,7 @@ pub(crate) fn retry_reply(error: &HttpError, head: &Parts) -> Reply {
     let cursor = head.headers.get(header::LAST_EVENT_ID).and_then(|id| id.to_str().ok());
     let id = cursor.map(|cursor| format!("id: {cursor}\n")).unwrap_or_default();
     let body = id + &Framing::Events.error(error);
-    Reply::new(EVENT_STREAM, body).with(header::ERROR, error.code).private()
+    Reply::new(EVENT_STREAM, body).with(header::ERROR, error.code.as_str()).private()
 }
 
 /// A stream that has been admitted, but has no messages yet.

@@ -116,7 +116,10 @@ async fn an_error_has_its_status_and_code() {
     ] {
         node.fake.plan([Fault::Fail(failure.clone())]);
         let response = send(&node, DRAIN, "", &[]).await;
-        assert_eq!((response.status, response.header("rdb-error")), (status, Some(failure.code())));
+        assert_eq!(
+            (response.status, response.header("rdb-error")),
+            (status, Some(failure.code().as_str()))
+        );
     }
 }
 

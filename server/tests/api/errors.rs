@@ -62,7 +62,7 @@ async fn every_failure_has_its_status_and_tells_whether_it_applied() {
         let response = node.post_with(PUT, &PROBLEM).await;
         assert_eq!(response.header("content-type"), Some("application/problem+json"));
         let problem = response.json();
-        assert_eq!(problem["code"], failure.code());
+        assert_eq!(problem["code"], failure.code().as_str());
         assert_eq!(problem["status"], status);
         assert_eq!(problem["applied"], applied);
         assert!(problem["detail"].as_str().unwrap().starts_with(text));

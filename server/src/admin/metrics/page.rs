@@ -149,7 +149,7 @@ fn describe_auth(page: &mut Exposition, state: &ServerState) {
     page.family(&metric::AUTH_OLD).sample(&[], u8::from(may_be_old));
     let mut errors = page.family(&metric::AUTH_REFUSED);
     for (code, count) in AUTH_ERRORS.iter().zip(&state.auth_errors) {
-        errors.sample(&[code], count.get());
+        errors.sample(&[code.as_str()], count.get());
     }
 }
 

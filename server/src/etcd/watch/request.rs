@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use api::service::{ProgressTarget, WatchMessage, WatchRequest};
+use api::service::{ErrorCode, ProgressTarget, WatchMessage, WatchRequest};
 use api::txn::{RangeRead, Txn, TxnOp};
 use api::wire::etcd::WatchCreateRequest;
 use api::wire::etcd::watch_request::RequestUnion;
@@ -87,7 +87,10 @@ impl Handler {
     fn session(&self) -> Result<Arc<Session>, Error> {
         let trace = Trace::begin(&self.store.state.activity, "etcd");
         let session = self.store.admit(Need::Any, &trace);
-        trace.set_result("watch", session.as_ref().err().map_or(OK, |error| error.cause().code));
+        trace.set_result(
+            "watch",
+            session.as_ref().err().map_or(OK, |error| error.cause().code.as_str()),
+        );
         session
     }
 
@@ -194,7 +197,7 @@ async fn open(
     session: &Arc<Session>,
     watch: &WatchRequest,
 ) -> Result<Guarded<WatchMessage>, Error> {
-    let is_busy = |error: &Error| error.cause().code == "busy";
+    let is_busy = |error: &Error| error.cause().code == ErrorCode::Busy;
     let attempt = || {
         let watch = watch.clone();
         session.run(false, |session, call, _| async move { session.guard.watch(call, watch).await })

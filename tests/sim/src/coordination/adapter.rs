@@ -49,7 +49,11 @@ pub async fn perform(service: &impl Data, envelope: Envelope) -> Response {
 }
 
 fn failed(error: &RequestError) -> Response {
-    Response::from_error(error.code(), error.applied() == Applied::Unknown, error.to_string())
+    Response::from_error(
+        error.code().as_str(),
+        error.applied() == Applied::Unknown,
+        error.to_string(),
+    )
 }
 
 async fn dispatch(
