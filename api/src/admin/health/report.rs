@@ -359,7 +359,8 @@ fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<NodeHealth> {
     }
     for member in &overview.nodes {
         let node = nodes.entry(&member.name).or_default();
-        (node.node_id, node.state) = (member.node_id, Some(member.state));
+        node.node_id = member.node_id;
+        node.state = Some(member.state);
     }
     let named = nodes.into_iter().map(|(name, node)| NodeHealth { name: name.to_owned(), ..node });
     named.collect()

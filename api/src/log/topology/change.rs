@@ -386,6 +386,7 @@ impl Topology {
 
 impl Placement {
     fn unsettle(&mut self, version: u64) {
-        (self.version, self.settled) = (version, false);
+        self.version = version;
+        self.settled = false;
     }
 }
