@@ -9,6 +9,7 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use runtime::budget::Reservation;
 
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::body;
 use crate::http::bounds;
@@ -94,13 +95,13 @@ impl<'r> Request<'r> {
     pub(crate) fn execute<T: 'static>(
         &mut self,
         timeout: Duration,
-        writes: bool,
+        access: Access,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, HttpError>> {
         self.guard.state.execute(
             self.guard.pool,
             timeout,
-            writes,
+            access,
             std::mem::take(&mut self.reservation),
             call,
         )
@@ -115,14 +116,14 @@ impl<'r> Request<'r> {
     where
         F: Future<Output = Result<Reply, HttpError>> + Send + 'static,
     {
-        let writes = !self.head.method.is_safe();
-        self.run_as(writes, call).await
+        let access = Access::write_if(!self.head.method.is_safe());
+        self.run_as(access, call).await
     }
 
-    /// Like [`Self::run`], for a call whose method does not say whether it `writes`.
+    /// Like [`Self::run`], for a call whose method does not say whether it writes.
     pub(crate) async fn run_as<F>(
         mut self,
-        writes: bool,
+        access: Access,
         call: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> Result<Reply, HttpError>
     where
@@ -131,7 +132,7 @@ impl<'r> Request<'r> {
         let metadata = self.call()?;
         let timeout = metadata.timeout;
         let guard = Arc::clone(&self.guard);
-        let reply = self.execute(timeout, writes, call(guard, metadata)).await?;
-        reply.private().reserve(self.guard.account(), writes)
+        let reply = self.execute(timeout, access, call(guard, metadata)).await?;
+        reply.private().reserve(self.guard.account(), access.is_write())
     }
 }

@@ -18,6 +18,7 @@ use self::bodies::{
     TokenList, UserList,
 };
 use crate::auth::principal::{self, Need};
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::body;
 use crate::http::error::HttpError;
@@ -162,7 +163,7 @@ pub(crate) async fn audit(mut request: Request<'_>) -> Result<Reply, HttpError> 
     let service = Arc::clone(&request.state().service);
     let timeout = call.timeout;
     let read = async move { service.audit(call, start).await.map_err(read_error) };
-    let records = request.execute(timeout, false, read).await?;
+    let records = request.execute(timeout, Access::Read, read).await?;
     finish(Reply::lines(records), &request)
 }
 
@@ -172,7 +173,7 @@ async fn read_store(request: &mut Request<'_>) -> Result<Arc<AuthStore>, HttpErr
     let service = Arc::clone(&request.state().service);
     let timeout = call.timeout;
     let read = async move { service.auth_store(call).await.map_err(read_error) };
-    request.execute(timeout, false, read).await
+    request.execute(timeout, Access::Read, read).await
 }
 
 fn read_error(failure: RequestError) -> HttpError {
@@ -216,7 +217,7 @@ async fn change(
             failure => HttpError::from_service(&failure, true),
         })
     };
-    let changed = request.execute(timeout, true, changed).await?;
+    let changed = request.execute(timeout, Access::Write, changed).await?;
     Ok(Reply::json(&ChangeResponse { changed, id, token: input.secret }).private())
 }
 

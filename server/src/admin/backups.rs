@@ -10,6 +10,7 @@ use api::backup::{BackupId, Spool};
 use axum::http::StatusCode;
 
 use crate::auth::Need;
+use crate::call::Access;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::request::Request;
@@ -71,6 +72,6 @@ async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, Ht
         };
         read.map_err(|failure| HttpError::from_service(&failure, false))
     };
-    let reply = request.execute(timeout, false, read).await?;
+    let reply = request.execute(timeout, Access::Read, read).await?;
     reply.private().reserve(request.guard.account(), false)
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::auth::Need;
 use crate::backend::Backend;
+use crate::call::Access;
 use crate::http::body;
 use crate::http::error::HttpError;
 use crate::http::header;
@@ -181,7 +182,7 @@ async fn look_up<T: Serialize, F: Response<T> + 'static>(
         let found = read.await.map_err(|failure| HttpError::from_service(&failure, false))?;
         Ok(Reply::json(&found))
     };
-    request.execute(timeout, false, shown).await
+    request.execute(timeout, Access::Read, shown).await
 }
 
 /// Plans or starts the operation that `parse` finds in a request with these `parameters`.
@@ -226,7 +227,7 @@ async fn change(
             sleep(POLL_INTERVAL).await;
         }
     };
-    request.execute(timeout, !dry_run, executed).await
+    request.execute(timeout, Access::write_if(!dry_run), executed).await
 }
 
 /// Returns 200 if the operation is complete and 202 if not, and the plan with the remaining work.

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::stats;
 use super::status::FullStatus;
+use crate::call::Access;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::request::Request;
@@ -104,7 +105,7 @@ pub(super) async fn combine<T: Serialize + 'static>(
     };
     // The service bounds its own wait, which may exceed a short request timeout.
     let timeout = timeout.max(api::limits::REQUEST_TIMEOUT_DEFAULT);
-    let reply = request.execute(timeout, false, combined).await?;
+    let reply = request.execute(timeout, Access::Read, combined).await?;
     reply.private().reserve(request.guard.account(), false)
 }
 

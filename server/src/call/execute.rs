@@ -25,6 +25,25 @@ use crate::http::error::HttpError;
 use crate::options::RESPONSE_GRACE;
 use crate::state::ServerState;
 
+/// Whether a call may change anything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// The call changes nothing, so it ends with its request.
+    Read,
+    /// The call finishes even if its request stops waiting, whose outcome is then unknown.
+    Write,
+}
+
+impl Access {
+    pub(crate) fn write_if(writes: bool) -> Self {
+        if writes { Self::Write } else { Self::Read }
+    }
+
+    pub(crate) fn is_write(self) -> bool {
+        self == Self::Write
+    }
+}
+
 /// A call that was admitted.
 pub(crate) struct Started<T: 'static> {
     /// `None` once the call has ended.
@@ -48,13 +67,13 @@ impl ServerState {
         &self,
         pool: Pool,
         time: Duration,
-        writes: bool,
+        access: Access,
         body: Reservation,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, HttpError>> {
         // A call's future takes kilobytes. This is no async fn, so that the caller's future does
         // not contain it.
-        self.wait(self.start(pool, time, writes, body, call))
+        self.wait(self.start(pool, time, access, body, call))
     }
 
     /// The first half of [`Self::execute`], which admits the call.
@@ -62,12 +81,12 @@ impl ServerState {
         &self,
         pool: Pool,
         time: Duration,
-        writes: bool,
+        access: Access,
         body: Reservation,
         call: impl Future<Output = Result<T, HttpError>> + Send + 'static,
     ) -> Result<Started<T>, HttpError> {
         let permit = self.permit(pool)?;
-        let write = writes.then(|| self.calls.token());
+        let write = access.is_write().then(|| self.calls.token());
         let running = Running { call: Box::pin(call), write, _admission: (permit, body) };
         Ok(Started { running: Some(running), time })
     }

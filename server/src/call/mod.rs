@@ -8,3 +8,4 @@ mod execute;
 mod record;
 
 pub(crate) use admission::WatchPermit;
+pub(crate) use execute::Access;

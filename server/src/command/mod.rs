@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use api::service::Consistency;
 
+use crate::call::Access;
 use crate::http::body;
 use crate::http::bounds;
 use crate::http::error::HttpError;
@@ -57,7 +58,7 @@ pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError>
             guard.reserve_echo(&mut call, echoed).await?;
             execute::execute(&guard, call, command).await
         };
-        let reply = request.execute(timeout, verb.writes, executed).await?;
+        let reply = request.execute(timeout, Access::write_if(verb.writes), executed).await?;
         reply.reserve(request.guard.account(), verb.writes)
     };
     result.await.map_err(|error| error.unknown_if(is_repeat && verb.writes))

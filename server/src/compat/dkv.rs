@@ -17,6 +17,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 
 use self::bodies::{Base64, DkvDone, DkvRow, DkvStatus};
+use crate::call::Access;
 use crate::http::body;
 use crate::http::bounds;
 use crate::http::error::HttpError;
@@ -48,7 +49,8 @@ pub(crate) async fn read(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let get = get(key(request.head)?)?;
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
-    let found = request.execute(timeout, false, async move { guard.get(call, get).await }).await?;
+    let found =
+        request.execute(timeout, Access::Read, async move { guard.get(call, get).await }).await?;
     let Some(row) = found.row else {
         return Ok(Reply::missing_row(NO_ROW, Format::Dkv).private());
     };
@@ -67,7 +69,7 @@ pub(crate) async fn write(mut request: Request<'_>) -> Result<Reply, HttpError> 
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let written = async move { guard.write(call, write).await };
-    let (written, _) = request.execute(timeout, true, written).await?;
+    let (written, _) = request.execute(timeout, Access::Write, written).await?;
     let reply = Reply::json(&DkvDone { message: SUCCESS }).replay(written.replay);
     Ok(reply.with_row(written.route.as_ref(), written.result.version()))
 }

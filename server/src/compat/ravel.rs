@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::body;
 use crate::http::bounds::{self, FieldNames, PLAIN};
@@ -73,7 +74,9 @@ pub(crate) async fn put(mut request: Request<'_>) -> Result<Reply, HttpError> {
 pub(crate) async fn get(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.set_op("get");
     let row = parse(request.head, &request.body(body::Kind::Json).await?)?;
-    request.run_as(false, |guard, call| async move { read(&guard, call, &row.key).await }).await
+    request
+        .run_as(Access::Read, |guard, call| async move { read(&guard, call, &row.key).await })
+        .await
 }
 
 /// Handles `/delete`.

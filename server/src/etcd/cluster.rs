@@ -19,6 +19,7 @@ use tonic::Code;
 use super::Exchange;
 use super::error::{Error, NO_LEADER};
 use super::session::{Session, Store};
+use crate::call::Access;
 use crate::http::context::Listener;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
@@ -108,7 +109,7 @@ fn is_loopback(host: &str) -> bool {
 
 /// Describes the store as of now if a majority confirms that, and otherwise as this node has it.
 pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusResponse, Error> {
-    let local = session.run(false, |session, call, name| async move {
+    let local = session.run(Access::Read, |session, call, name| async move {
         session.guard.local_store(call, name).await
     });
     let mut store = local.await?;
@@ -153,7 +154,7 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
 
 /// Reads the store's description linearizably. Returns `None` if the cluster is unavailable.
 async fn describe_briefly(session: &Arc<Session>) -> Result<Option<Description>, Error> {
-    let described = session.run_creating(false, |session, call, name| async move {
+    let described = session.run_creating(Access::Read, |session, call, name| async move {
         let timeout = STATUS_WAIT_MAX.min(call.timeout / 2);
         session.guard.describe_store(Call { timeout, ..call }, name).await
     });
@@ -175,7 +176,7 @@ pub(super) async fn alarms(
     session: &Arc<Session>,
     request: wire::AlarmRequest,
 ) -> Result<wire::AlarmResponse, Error> {
-    let described = session.run_creating(false, |session, call, name| async move {
+    let described = session.run_creating(Access::Read, |session, call, name| async move {
         session.guard.describe_store(call, name).await
     });
     let described = described.await?;

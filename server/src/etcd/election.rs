@@ -26,6 +26,7 @@ use super::error::{EMPTY_KEY, Error, LEASE_NOT_FOUND};
 use super::services::WaitingCall;
 use super::session::{Session, Store};
 use super::{keys, lease, txn};
+use crate::call::Access;
 use crate::grpc::call::GrpcResult;
 
 /// The TTL of the lease that a request without one gets.
@@ -99,7 +100,7 @@ impl Election for WaitingCall {
     async fn leader(&self, request: Request<LeaderRequest>) -> GrpcResult<LeaderResponse> {
         let lock = lock_name(&self.store, request.into_inner().name)?;
         let session = self.take_session();
-        let leader = session.run(false, |session, call, _| async move {
+        let leader = session.run(Access::Read, |session, call, _| async move {
             session.guard.election_leader(call, lock).await
         });
         let response = leader_response(&self.store, leader.await?);
@@ -120,7 +121,7 @@ pub(super) async fn observe(
     let store = Arc::clone(&session.store);
     let lock = lock_name(&store, request.name)?;
     let permit = store.state.admit_watch(session.guard.pool)?;
-    let leaders = session.run_creating(false, move |session, call, _| {
+    let leaders = session.run_creating(Access::Read, move |session, call, _| {
         let lock = lock.clone();
         async move { session.guard.observe_election(call, lock).await }
     });
@@ -161,7 +162,9 @@ async fn acquire(
     deadline: Option<Instant>,
 ) -> Result<Option<Ticket>, Error> {
     let waiter = session
-        .run(true, |session, call, _| async move { session.guard.enqueue(call, candidate).await })
+        .run(Access::Write, |session, call, _| async move {
+            session.guard.enqueue(call, candidate).await
+        })
         .await?;
     drop(session);
     let Some(deadline) = deadline else { return Ok(waiter.turn().await?) };

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::error::Error;
 use super::session::Session;
+use crate::call::Access;
 
 /// The most keys that are read at a time.
 const PAGE_KEYS: u32 = 1_000;
@@ -20,7 +21,7 @@ pub(super) async fn hash_kv(
     session: &Arc<Session>,
     request: HashKvRequest,
 ) -> Result<HashKvResponse, Error> {
-    let described = session.run_creating(false, |session, call, name| async move {
+    let described = session.run_creating(Access::Read, |session, call, name| async move {
         session.guard.describe_store(call, name).await
     });
     let described = described.await?;

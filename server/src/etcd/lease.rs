@@ -14,6 +14,7 @@ use super::session::{Session, Store};
 use super::{backoff, keys, leader};
 use crate::activity::Trace;
 use crate::auth::Need;
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::error::HttpError;
 use crate::metrics::requests::OK;
@@ -32,7 +33,7 @@ pub(super) async fn grant(
 
     let id = keys::lease(request.id);
     let ttl_ms = ttl_ms.max(*LEASE_TTL_MS.start());
-    let granted = session.run(true, |session, call, name| async move {
+    let granted = session.run(Access::Write, |session, call, name| async move {
         session.guard.grant_lease(call, name, Grant { id, ttl_ms, owner: String::new() }).await
     });
     let granted = granted.await?;
@@ -50,7 +51,7 @@ pub(super) async fn revoke(
     request: wire::LeaseRevokeRequest,
 ) -> Result<wire::LeaseRevokeResponse, Error> {
     let id = keys::lease(request.id).ok_or_else(Error::no_such_lease)?;
-    let revoked = session.run(true, |session, call, name| async move {
+    let revoked = session.run(Access::Write, |session, call, name| async move {
         session.guard.revoke_lease(call, name, id).await
     });
     Ok(wire::LeaseRevokeResponse { header: session.store.header(revoked.await?.revision) })
@@ -63,7 +64,7 @@ pub(super) async fn time_to_live(
     let header = session.store.header(session.revision().await?);
     let missing = wire::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
     let Some(lease) = keys::lease(id) else { return Ok(missing) };
-    let found = session.run(false, |session, call, name| async move {
+    let found = session.run(Access::Read, |session, call, name| async move {
         existing(session.guard.lease(call, name, lease, keys).await)
     });
     let Some(lease) = found.await? else { return Ok(missing) };
@@ -75,7 +76,7 @@ pub(super) async fn time_to_live(
 /// Lists the leases, the earliest expiry first.
 pub(super) async fn list(session: &Arc<Session>) -> Result<wire::LeaseLeasesResponse, Error> {
     let header = session.store.header(session.revision().await?);
-    let listed = session.run(false, |session, call, name| async move {
+    let listed = session.run(Access::Read, |session, call, name| async move {
         session.guard.list_leases(call, name).await
     });
     let mut leases = listed.await?;
@@ -141,7 +142,7 @@ async fn renew(
     trace: &Arc<Trace>,
 ) -> Result<wire::LeaseKeepAliveResponse, Error> {
     let session = store.admit(Need::Renewal, trace)?;
-    let renewed = session.run(true, |session, call, name| async move {
+    let renewed = session.run(Access::Write, |session, call, name| async move {
         let Some(lease) = keys::lease(id) else { return Ok(None) };
         existing(session.guard.renew_lease(call, name, lease).await)
     });

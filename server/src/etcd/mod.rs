@@ -62,6 +62,7 @@ use runtime::budget::Reservation;
 use tokio::time::Instant;
 
 use crate::activity::{Keys, Trace};
+use crate::call::Access;
 use crate::framing::txn::check_txn;
 use crate::guard::Guard;
 use crate::http::context::{Listener, RequestContext};
@@ -216,7 +217,7 @@ impl Exchange {
         if method == Method::Authenticate {
             return serving.await;
         }
-        let response = supervision.run(method.writes(), serving).await??;
+        let response = supervision.run(Access::write_if(method.writes()), serving).await??;
         Ok(supervision.attach(response))
     }
 
@@ -250,7 +251,7 @@ impl Exchange {
             _ => {
                 let (request, reservation) = if method == Method::Authenticate {
                     // Only the body is supervised, because logins wait in a queue of their own.
-                    guard.supervision(method.need()).run(false, pin!(inbox.only())).await??
+                    guard.supervision(method.need()).run(Access::Read, pin!(inbox.only())).await??
                 } else {
                     inbox.only().await?
                 };

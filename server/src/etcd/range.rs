@@ -25,6 +25,7 @@ use super::output::{Output, PageStream, RangeBody};
 use super::rows;
 use super::selection::Selection;
 use super::session::Session;
+use crate::call::Access;
 use crate::http::error::HttpError;
 
 /// The most that one response buffers. Kubernetes lists up to 10,000 objects at a time.
@@ -136,7 +137,7 @@ async fn count(
     range: KeyRange,
     revision: Option<u64>,
 ) -> Result<u64, Error> {
-    let counted = session.run(false, |session, call, collection| async move {
+    let counted = session.run(Access::Read, |session, call, collection| async move {
         let consistency = session.consistency();
         session.guard.count(call, Count { collection, range, revision, consistency }).await
     });

@@ -17,6 +17,7 @@ use super::{Exchange, leader};
 use crate::activity::{Keys, Trace};
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::bounds;
 use crate::http::error::HttpError;
@@ -148,7 +149,7 @@ impl Session {
     /// of the collection.
     pub(super) async fn run<T, F>(
         self: &Arc<Self>,
-        writes: bool,
+        access: Access,
         call: impl FnOnce(Arc<Self>, Call, String) -> F,
     ) -> Result<T, Error>
     where
@@ -159,7 +160,7 @@ impl Session {
         let call = call(Arc::clone(self), store.call.clone(), store.name.clone());
         let result = store
             .state
-            .execute(self.guard.pool, store.call.timeout, writes, Reservation::default(), call)
+            .execute(self.guard.pool, store.call.timeout, access, Reservation::default(), call)
             .await;
         // A later page of a range fails after its request was counted as a success.
         Ok(result.inspect_err(|error| self.guard.trace.set_result(NO_OP, error.code.as_str()))?)
@@ -169,14 +170,14 @@ impl Session {
     /// created, and the call is made again.
     pub(super) async fn run_creating<T, F>(
         self: &Arc<Self>,
-        writes: bool,
+        access: Access,
         attempt: impl Fn(Arc<Self>, Call, String) -> F + Send + 'static,
     ) -> Result<T, Error>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, HttpError>> + Send + 'static,
     {
-        self.run(writes, move |session, call, name| async move {
+        self.run(access, move |session, call, name| async move {
             match attempt(Arc::clone(&session), call.clone(), name.clone()).await {
                 Err(error) if error.code == ErrorCode::NoSuchCollection => {}
                 result => return result,
@@ -200,7 +201,7 @@ impl Session {
         revision: Option<u64>,
     ) -> Result<Transacted, Error> {
         let options = &self.store.state.options;
-        let writes = !txn.is_read_only();
+        let access = Access::write_if(!txn.is_read_only());
         let transaction = Transaction::with_ops_max(
             self.store.name.clone(),
             txn,
@@ -209,8 +210,8 @@ impl Session {
         )?;
         let transaction = transaction.with_consistency(self.consistency()).continuing(revision);
 
-        self.run(writes, |session, call, name| async move {
-            if writes {
+        self.run(access, |session, call, name| async move {
+            if access.is_write() {
                 return session.guard.txn(call, transaction).await;
             }
             loop {

@@ -10,10 +10,11 @@ use prost::Message;
 use super::error::Error;
 use super::output::Output;
 use super::session::Session;
+use crate::call::Access;
 
 /// As in etcd, the SHA-256 has a message of its own, after the one without remaining bytes.
 pub(super) async fn snapshot(session: &Arc<Session>) -> Result<Output, Error> {
-    let started = session.run_creating(false, |session, call, name| async move {
+    let started = session.run_creating(Access::Read, |session, call, name| async move {
         session.guard.etcd_snapshot(call, name).await
     });
     let EtcdSnapshot { revision, file_bytes, blobs } = started.await?;

@@ -18,6 +18,7 @@ use super::error::{
 use super::keys;
 use super::selection::Selection;
 use super::session::Session;
+use crate::call::Access;
 
 pub(super) async fn put(
     session: &Arc<Session>,
@@ -78,7 +79,7 @@ pub(super) async fn compact(
 ) -> Result<wire::CompactionResponse, Error> {
     let revision =
         u64::try_from(request.revision).map_err(|_| Error::new(Code::OutOfRange, COMPACTED))?;
-    let compacted = session.run_creating(true, move |session, call, name| async move {
+    let compacted = session.run_creating(Access::Write, move |session, call, name| async move {
         session.guard.compact(call, name, revision).await
     });
     Ok(wire::CompactionResponse { header: session.store.header(compacted.await?.revision) })

@@ -21,6 +21,7 @@ use super::status;
 use crate::activity::Trace;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
+use crate::call::Access;
 use crate::framing::intake::Intake;
 use crate::guard::Guard;
 use crate::http::context::RequestContext;
@@ -95,7 +96,7 @@ impl GrpcEndpoint {
         let account = guard.account().clone();
         let supervision = guard.supervision(self.need);
         let mut responding = self.start(guard, &context, request);
-        let result = supervision.run(true, responding.as_mut()).await;
+        let result = supervision.run(Access::Write, responding.as_mut()).await;
 
         let result = result.unwrap_or_else(|error| Err(status::from_error(&error)));
         let mut response = result.unwrap_or_else(Status::into_http);

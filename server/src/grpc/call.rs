@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status};
 use super::inbox::Inbox;
 use super::methods::{KvRequest, Routed};
 use super::status;
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::error::HttpError;
 use crate::http::header;
@@ -48,7 +49,7 @@ impl GrpcCall {
         op: &'static str,
         checked: Result<A, HttpError>,
     ) -> impl Future<Output = GrpcResult<A::Response>> {
-        self.run(op, A::WRITES, A::code, |guard, call| async move {
+        self.run(op, A::ACCESS, A::code, |guard, call| async move {
             checked?.execute(&guard, call).await
         })
     }
@@ -63,7 +64,7 @@ impl GrpcCall {
         let execute = |guard, call| {
             execute(guard, call, request.into_inner()).map_ok(|message| (message, None))
         };
-        self.run(op, false, |_| OK, execute)
+        self.run(op, Access::Read, |_| OK, execute)
     }
 
     /// Executes a method that may change something.
@@ -76,7 +77,7 @@ impl GrpcCall {
         let execute = |guard, call| {
             execute(guard, call, request.into_inner()).map_ok(|message| (message, None))
         };
-        self.run(op, true, |_| OK, execute)
+        self.run(op, Access::Write, |_| OK, execute)
     }
 
     /// Starts a method. `code` returns a response's label in metrics. This is no async fn, so that
@@ -84,7 +85,7 @@ impl GrpcCall {
     fn run<R: 'static, F: Future<Output = Routed<R>> + Send + 'static>(
         &self,
         op: &'static str,
-        writes: bool,
+        access: Access,
         code: fn(&R) -> &'static str,
         execute: impl FnOnce(Arc<Guard>, Call) -> F,
     ) -> impl Future<Output = GrpcResult<R>> {
@@ -94,13 +95,14 @@ impl GrpcCall {
 
         let started = self.metadata.clone().and_then(|call| {
             let guard = Arc::clone(&self.guard);
-            state.start(guard.pool, call.timeout, writes, self.inbox.take(), execute(guard, call))
+            state.start(guard.pool, call.timeout, access, self.inbox.take(), execute(guard, call))
         });
 
         async move {
             let result = state.wait(started).await;
             // If the proxy repeats a write, another node may have applied it already (H4).
-            let result = result.map_err(|error| error.unknown_if(writes && self.is_repeat));
+            let result =
+                result.map_err(|error| error.unknown_if(access.is_write() && self.is_repeat));
             state.record(
                 timer,
                 &self.guard.trace,

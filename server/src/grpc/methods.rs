@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use prost::Message;
 
+use crate::call::Access;
 use crate::grpc::fields::{self, consistency, lifetime};
 use crate::grpc::txn;
 use crate::guard::Guard;
@@ -124,7 +125,7 @@ pub(crate) trait KvRequest: Send + 'static {
     /// The response message.
     type Response: Message + 'static;
     /// Whether it may change anything.
-    const WRITES: bool = false;
+    const ACCESS: Access = Access::Read;
 
     /// Calls the service.
     fn execute(
@@ -141,7 +142,7 @@ pub(crate) trait KvRequest: Send + 'static {
 
 impl KvRequest for Write {
     type Response = kv::WriteResponse;
-    const WRITES: bool = true;
+    const ACCESS: Access = Access::Write;
 
     async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         let lifetime = self.lifetime();
@@ -187,7 +188,7 @@ impl KvRequest for Count {
 
 impl KvRequest for Transaction {
     type Response = kv::TxnResponse;
-    const WRITES: bool = true;
+    const ACCESS: Access = Access::Write;
 
     async fn execute(self, guard: &Guard, call: Call) -> Routed<Self::Response> {
         txn::run(guard, call, self).await

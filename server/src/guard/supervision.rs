@@ -14,6 +14,7 @@ use super::Guard;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
 use crate::auth::pool::Pool;
+use crate::call::Access;
 use crate::http::error::HttpError;
 use crate::state::ServerState;
 
@@ -47,10 +48,10 @@ impl Guard {
 
 impl Supervision {
     /// Polls a request's handler until it responds or must end. A write that it has begun goes on
-    /// (H2), so the outcome is then unknown if it `may_write`.
+    /// (H2), so the outcome is then unknown for [`Access::Write`].
     pub(crate) async fn run<F: Future + ?Sized>(
         &self,
-        may_write: bool,
+        access: Access,
         mut handler: Pin<&mut F>,
     ) -> Result<F::Output, HttpError> {
         if matches!(self, Self::None) {
@@ -62,7 +63,7 @@ impl Supervision {
         tokio::select! {
             biased;
             response = handler => Ok(response),
-            error = Box::pin(self.violation()) => Err(error.unknown_if(may_write)),
+            error = Box::pin(self.violation()) => Err(error.unknown_if(access.is_write())),
         }
     }
 

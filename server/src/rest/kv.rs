@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::list;
 use super::precondition::Preconditions;
+use crate::call::Access;
 use crate::guard::Guard;
 use crate::http::body;
 use crate::http::bounds::{self, PLAIN};
@@ -33,7 +34,7 @@ pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError>
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let written = async move { write(&guard, call, checked).await };
-    let reply = request.execute(timeout, true, written).await?;
+    let reply = request.execute(timeout, Access::Write, written).await?;
     finish(reply, &request)
 }
 
@@ -50,7 +51,7 @@ pub(crate) async fn get(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let found = async move { read(&guard, call, get, &preconditions).await };
-    let reply = request.execute(timeout, false, found).await?;
+    let reply = request.execute(timeout, Access::Read, found).await?;
     finish(reply, &request)
 }
 
@@ -68,7 +69,7 @@ pub(crate) async fn list(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let timeout = call.timeout;
     let guard = Arc::clone(&request.guard);
     let listed = async move { listing.run(&guard, call).await };
-    let page = request.execute(timeout, false, listed).await?;
+    let page = request.execute(timeout, Access::Read, listed).await?;
 
     let reply = match preconditions.hold_for_untagged() {
         (false, _) => failed(),

@@ -9,6 +9,7 @@ use api::txn::OpResult;
 use serde::Serialize;
 
 use super::fields::{Encoding, JsonRow};
+use crate::call::Access;
 use crate::http::body::Kind;
 use crate::http::bounds;
 use crate::http::error::HttpError;
@@ -89,7 +90,7 @@ pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let transaction = bounds::transaction(collection, txn, value_bytes_max)?;
 
     let writes = !transaction.txn().is_read_only();
-    let ran = request.run_as(writes, |guard, call| async move {
+    let ran = request.run_as(Access::write_if(writes), |guard, call| async move {
         let done = guard.txn(call, transaction).await?;
         let succeeded = done.succeeded;
         let revision = done.revision;

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use crate::activity::Trace;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
+use crate::call::Access;
 use crate::guard::{Guard, Supervision};
 use crate::http::context::RequestContext;
 use crate::http::error::HttpError;
@@ -108,8 +109,8 @@ impl Endpoint {
                 // Only the handler of `/command` knows whether its request writes.
                 let may_have_run = is_repeat && self.api != Api::Command;
                 let mut handler = protected.handler.call(request);
-                let result =
-                    supervision.run(!head.method.is_safe(), handler.as_mut()).await.flatten();
+                let access = Access::write_if(!head.method.is_safe());
+                let result = supervision.run(access, handler.as_mut()).await.flatten();
                 result.map_err(|error| error.unknown_if(may_have_run))
             }
             Err(error) => Err(error.unknown_if(is_repeat)),

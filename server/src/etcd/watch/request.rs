@@ -16,6 +16,7 @@ use super::watcher::{self, Watcher};
 use super::{is_compacted, reason};
 use crate::activity::Trace;
 use crate::auth::Need;
+use crate::call::Access;
 use crate::etcd::backoff;
 use crate::etcd::error::{COMPACTED, Error};
 use crate::etcd::session::{Session, Store};
@@ -200,7 +201,9 @@ async fn open(
     let is_busy = |error: &Error| error.cause().code == ErrorCode::Busy;
     let attempt = || {
         let watch = watch.clone();
-        session.run(false, |session, call, _| async move { session.guard.watch(call, watch).await })
+        session.run(Access::Read, |session, call, _| async move {
+            session.guard.watch(call, watch).await
+        })
     };
     backoff::retry(is_busy, attempt).await
 }
