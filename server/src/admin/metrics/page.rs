@@ -178,6 +178,7 @@ fn write_cluster(page: &mut Exposition, status: &Status) {
     let overview = overview
         .filter(|overview| overview.nodes.iter().any(|node| node.node_id == status.node_id));
     page.optional(&metric::CLUSTER_VERSION, overview.map(|overview| overview.version));
+
     let mut nodes = page.family(&metric::NODES);
     if let Some(overview) = overview {
         for state in NodeState::ALL {
@@ -186,6 +187,7 @@ fn write_cluster(page: &mut Exposition, status: &Status) {
         }
     }
     page.optional(&metric::STEPS, overview.map(|overview| overview.steps.len()));
+
     let mut groups = page.family(&metric::GROUPS);
     if let Some(overview) = overview {
         for state in GroupState::ALL {
@@ -195,6 +197,7 @@ fn write_cluster(page: &mut Exposition, status: &Status) {
         }
     }
     page.optional(&metric::SHARDS, overview.map(shards_pending));
+
     let mut warnings = page.family(&metric::WARNINGS);
     if let Some(overview) = overview {
         for code in WarningCode::ALL {
