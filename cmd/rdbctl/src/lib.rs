@@ -11,10 +11,11 @@
 //! | guidance | `help`, `hints` (for users of other tools), `missing` (collections) |
 //! | reaching the cluster | `context`, `connect`, `dev` (the cluster of `rdb dev`) |
 //! | kinds of commands | `idempotency` (writes), `admin` (cluster changes), `refresh` (`--watch`) |
-//! | running a program under a lock | `job` |
 //! | output | `output`, `table`, `escape`, `counts`, `size`, `error` |
 //! | many rows | `row_writer`, `bulk_load`, `value_limit`, `changes` (reads history) |
-//! | files | [`records`] (import and export), `backup_source` |
+//! | backups | `backup_source` |
+//!
+//! The crate `records` has the formats of `import` and `export`, and `job` runs `lock`'s command.
 
 mod admin;
 mod backup_source;
@@ -36,10 +37,8 @@ mod help;
 mod hints;
 mod idempotency;
 mod input;
-pub mod job;
 mod missing;
 mod output;
-pub mod records;
 mod refresh;
 mod reports;
 mod row_writer;

@@ -14,11 +14,11 @@ use client::stream::{Condition, Stream};
 use client::{Client, Error};
 use futures::FutureExt;
 use futures::future::join_all;
+use records::Record;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::error::{CommandError, RequestKind};
-use crate::records::Record;
 use crate::table::escape_field;
 
 /// The largest window. It fits a principal's default share of the queues.

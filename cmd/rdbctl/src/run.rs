@@ -4,12 +4,12 @@ use std::env;
 
 use clap::error::ContextKind;
 use clap::{Command, CommandFactory, FromArgMatches};
+use job::{is_supervisor, run_supervisor};
 
 use crate::commands::Cli;
 use crate::error::{CommandError, failed};
 use crate::exit::Exit;
 use crate::flags::Verbosity;
-use crate::job::{is_supervisor, run_supervisor};
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::{help, hints};

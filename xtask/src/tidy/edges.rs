@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 33] = [
+const CRATES: [Crate; 35] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -96,10 +96,12 @@ const CRATES: [Crate; 33] = [
         tests_use: &["fake", "fuzz", "pki"],
     },
     Crate { name: "load", uses: &[], tests_use: &[] },
+    Crate { name: "job", uses: &["platform"], tests_use: &[] },
+    Crate { name: "records", uses: &["api"], tests_use: &["fuzz"] },
     Crate {
         name: "rdbctl",
-        uses: &["api", "archive", "backup", "cli", "load", "client", "platform"],
-        tests_use: &["fake", "fuzz", "server"],
+        uses: &["api", "archive", "backup", "cli", "client", "job", "load", "records"],
+        tests_use: &["fake", "server"],
     },
     Crate { name: "legacy", uses: &["api", "cli", "disk", "platform"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },

@@ -13,6 +13,7 @@ use api::limits::RANGE_ROWS_MAX;
 use clap::Args;
 use cli::progress::Progress;
 use client::{Client, Entries, Error, Range};
+use records::{ExportRow, Format, Record};
 use serde_json::json;
 
 use crate::context::Connection;
@@ -21,7 +22,6 @@ use crate::error::{CommandError, failed, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
-use crate::records::{ExportRow, Format, Record};
 use crate::runtime::blocking;
 use crate::signals::interrupt;
 

@@ -14,6 +14,7 @@ use clap::{Args, ValueEnum};
 use cli::progress::Progress;
 use client::Client;
 use client::collections::Layout;
+use records::{InputFormat, Options};
 use serde_json::json;
 
 use crate::connect::{self, connect};
@@ -21,7 +22,6 @@ use crate::error::{CommandError, read_error, usage, with_state};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::output::{self, Output};
-use crate::records::{InputFormat, Options};
 use crate::row_writer::RowWriter;
 use crate::signals::until_interrupted;
 use source::{Source, Summary};

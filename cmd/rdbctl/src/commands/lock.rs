@@ -12,13 +12,13 @@ use client::Client;
 use client::lease::Loss;
 use client::lock::Lock;
 use futures::TryStreamExt;
+use job::{Job, JobOutcome, Signals};
 use tokio::time::sleep;
 
 use crate::context::Connection;
 use crate::error::{CommandError, failed, lost, usage};
 use crate::exit::Exit;
 use crate::flags::Verbosity;
-use crate::job::{Job, JobOutcome, Signals};
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::value;

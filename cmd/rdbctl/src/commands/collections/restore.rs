@@ -19,6 +19,7 @@ use client::collections::{History, Layout};
 use client::stream::Stream;
 use client::{Client, Error};
 use futures::{StreamExt, TryStreamExt};
+use records::Record;
 
 use crate::bulk_load::BulkLoad;
 use crate::confirm::confirm_warning;
@@ -30,7 +31,6 @@ use crate::exit::Exit;
 use crate::flags::GlobalFlags;
 use crate::input::EscapeFlag;
 use crate::output::{self, Output};
-use crate::records::Record;
 use crate::row_writer::{RowWriter, WINDOW_ROWS_MAX};
 use crate::signals::until_interrupted;
 use crate::table::escape_field;

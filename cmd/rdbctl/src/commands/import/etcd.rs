@@ -17,6 +17,7 @@ use api::wire::etcd::DEFAULT_STORE;
 use clap::Args;
 use cli::progress::Progress;
 use client::load::Row;
+use records::{CsvOptions, InputFormat};
 use serde_json::json;
 
 use super::source::Source;
@@ -28,7 +29,6 @@ use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::input::STDIN;
 use crate::output::{self, Output};
-use crate::records::{CsvOptions, InputFormat};
 use crate::signals::until_interrupted;
 use crate::value::duration;
 use dump::Dump;

@@ -11,6 +11,7 @@ use std::thread::{self, JoinHandle};
 
 use backup::etcd::{SIGNATURE_BYTES, has_signature};
 use flate2::read::MultiGzDecoder;
+use records::{EtcdHeader, GZIP, InputFormat, Options, Record, Sink};
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
@@ -18,7 +19,6 @@ use super::ImportArgs;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use crate::input::STDIN;
-use crate::records::{EtcdHeader, GZIP, InputFormat, Options, Record, Sink};
 use crate::row_writer::WINDOW_ROWS_MAX;
 use crate::runtime::blocking;
 use crate::table::escape_field;

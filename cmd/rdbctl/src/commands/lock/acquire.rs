@@ -4,6 +4,7 @@ use std::future::pending;
 use std::process;
 
 use client::lock::{Holder, Lock};
+use job::Signals;
 use nix::sys::utsname::uname;
 use tokio::time::sleep;
 
@@ -12,7 +13,6 @@ use crate::context::{Connection, POLL_INTERVAL};
 use crate::error::{CommandError, RequestKind};
 use crate::exit::Exit;
 use crate::flags::Verbosity;
-use crate::job::Signals;
 use crate::table::escape_field;
 use crate::{missing, output};
 

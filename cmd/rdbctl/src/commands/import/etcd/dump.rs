@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use api::limits::VALUE_BYTES_HARD_MAX;
 use client::load::Row;
+use records::{Record, quoted_key};
 
 use crate::commands::import::source::{Scan, Source};
 use crate::error::{CommandError, usage};
-use crate::records::{Record, quoted_key};
 use crate::runtime::blocking;
 
 /// The hint for a dump that cannot be used.

@@ -7,12 +7,12 @@ use api::limits::{KEY_BYTES_MAX, LEASE_TTL_MS, LEASES_MAX, TXN_CHANGED_BYTES_MAX
 use bytes::Bytes;
 use client::LeaseId;
 use client::load::Row;
+use records::quoted_key;
 
 use super::server::changed;
 use crate::entry::millis;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
-use crate::records::quoted_key;
 
 /// What a source holds. Its size depends only on the number of leases, which is limited.
 #[derive(Debug, Default)]

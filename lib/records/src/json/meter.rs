@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::io::{self, Read};
 
-use crate::records::{ESCAPED_ROW_BYTES_MAX, ROW_BYTES_MAX};
+use crate::{ESCAPED_ROW_BYTES_MAX, ROW_BYTES_MAX};
 
 /// The counts, shared between the parser's input and its visitors.
 pub(super) struct Meter {

@@ -16,21 +16,21 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 /// The signals that ask a job to end.
-pub(super) const ENDING: [Signal; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
+pub(crate) const ENDING: [Signal; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
 
 /// The signals that stop and continue a job.
-pub(super) const JOB_CONTROL: [Signal; 4] = [SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT];
+pub(crate) const JOB_CONTROL: [Signal; 4] = [SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT];
 
 /// The signals whose meaning is up to the command.
 const NOTIFYING: [Signal; 4] = [SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
 
 /// A signal that this process has received.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Received {
+pub(crate) struct Received {
     #[serde(with = "number")]
-    pub(super) signal: Signal,
+    pub(crate) signal: Signal,
     /// Whether it is known to have reached the whole process group, as a terminal's signals do.
-    pub(super) is_to_group: bool,
+    pub(crate) is_to_group: bool,
 }
 
 /// The signals of this process.
@@ -64,12 +64,12 @@ impl Signals {
         Ok(Self { received, inherited_mask })
     }
 
-    pub(super) fn inherited_mask(&self) -> &SigSet {
+    pub(crate) fn inherited_mask(&self) -> &SigSet {
         &self.inherited_mask
     }
 
     /// Waits for the next signal.
-    pub(super) async fn next(&mut self) -> Received {
+    pub(crate) async fn next(&mut self) -> Received {
         self.received.recv().await.expect("the thread runs while it has a receiver")
     }
 
@@ -86,12 +86,12 @@ impl Signals {
 }
 
 /// All signals that are forwarded.
-pub(super) fn forwarded() -> SigSet {
+pub(crate) fn forwarded() -> SigSet {
     [ENDING, JOB_CONTROL, NOTIFYING].into_iter().flatten().collect()
 }
 
 /// Makes a blocked signal pending, and lets it take its usual effect unless `is_obsolete`.
-pub(super) fn raise_unless(signal: Signal, is_obsolete: impl FnOnce() -> bool) {
+pub(crate) fn raise_unless(signal: Signal, is_obsolete: impl FnOnce() -> bool) {
     raise(signal).expect("the signal is valid");
     if !is_obsolete() {
         deliver_pending(signal.into());
@@ -99,12 +99,12 @@ pub(super) fn raise_unless(signal: Signal, is_obsolete: impl FnOnce() -> bool) {
 }
 
 /// Lets those of the blocked `signals` that are pending take their usual effect.
-pub(super) fn deliver_pending(signals: SigSet) {
+pub(crate) fn deliver_pending(signals: SigSet) {
     signals.thread_unblock().and(signals.thread_block()).expect("the signals are valid");
 }
 
 /// Serializes a signal as its number.
-pub(super) mod number {
+pub(crate) mod number {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 

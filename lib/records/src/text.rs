@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 
-use super::at_line;
+use crate::at_line;
 
 /// The size of the first sample. A CSV header must lie within it.
 const SAMPLE_BYTES: usize = 64 << 10;
@@ -40,7 +40,7 @@ const TAR_MAGIC: (usize, &[u8]) = (257, b"ustar");
 type TextReader<'r> = Box<dyn Read + 'r>;
 
 /// The beginning of a text, and a reader for the rest.
-pub(super) struct Sample<'r> {
+pub(crate) struct Sample<'r> {
     bytes: Vec<u8>,
     rest: TextReader<'r>,
     is_complete: bool,
@@ -61,7 +61,7 @@ struct Transcoder<R> {
 struct Broken(String);
 
 impl<'r> Sample<'r> {
-    pub(super) fn new(
+    pub(crate) fn new(
         from: impl Read + 'r,
         charset: Option<&'static Encoding>,
     ) -> Result<Self, String> {
@@ -100,23 +100,23 @@ impl<'r> Sample<'r> {
         sample
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// Whether the sample is the whole text.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.is_complete
     }
 
     /// The read error that cut the sample short, with its line.
-    pub(super) fn error(&self) -> Option<String> {
+    pub(crate) fn error(&self) -> Option<String> {
         let lines = self.bytes.iter().filter(|byte| **byte == b'\n');
         self.error.as_ref().map(|error| at_line(lines.count() as u64 + 1, error))
     }
 
     /// Reads more of the text. Returns false if that is not possible.
-    pub(super) fn grow(&mut self) -> bool {
+    pub(crate) fn grow(&mut self) -> bool {
         let size = (4 * self.bytes.len()).clamp(SAMPLE_BYTES, SAMPLE_BYTES_MAX);
         let wanted = size.saturating_sub(self.bytes.len());
         if wanted == 0 || self.is_complete || self.error.is_some() {
@@ -130,7 +130,7 @@ impl<'r> Sample<'r> {
     }
 
     /// The whole text, from its beginning.
-    pub(super) fn into_reader(self) -> impl BufRead + 'r {
+    pub(crate) fn into_reader(self) -> impl BufRead + 'r {
         let rest: TextReader<'r> = match self.error {
             Some(error) => Box::new(Broken(error)),
             // A terminal would wait for more input after its end.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::tokenizer::{Cell, Row, Tokenizer};
-use crate::records::{CsvOptions, NOT_UTF8, Sink, decode, quoted};
+use crate::{CsvOptions, NOT_UTF8, Sink, decode, quoted};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 

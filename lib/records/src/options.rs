@@ -76,7 +76,7 @@ impl InputFormat {
         }
     }
 
-    pub(super) fn default_collection(self) -> Option<&'static str> {
+    pub(crate) fn default_collection(self) -> Option<&'static str> {
         match self {
             Self::Etcd => Some("etcd"),
             Self::Consul => Some("consul"),

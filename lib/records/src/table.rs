@@ -5,13 +5,13 @@ mod tokenizer;
 
 use std::io::{self, Read};
 
-use super::text::Sample;
-use super::{CsvOptions, InputFormat, Sink, at_line, quoted};
+use crate::text::Sample;
+use crate::{CsvOptions, InputFormat, Sink, at_line, quoted};
 use layout::{HeaderStart, Layout};
 use tokenizer::Tokenizer;
 
 /// The header of an export. The byte order mark makes spreadsheets read UTF-8.
-pub(super) const HEADER: &str =
+pub(crate) const HEADER: &str =
     "\u{feff}collection (escaped),key (escaped),value (escaped),encoding\n";
 
 /// The characters that start a formula in a spreadsheet, also in full width.
@@ -23,7 +23,7 @@ const FORMULA_STARTS: [char; 8] =
 const FOREIGN_BREAKS: [char; 4] = [';', '\t', '|', '\n'];
 
 /// Whether a key or value can be exported as text. Otherwise its row is written in base64.
-pub(super) fn is_safe(text: &str) -> bool {
+pub(crate) fn is_safe(text: &str) -> bool {
     // Spreadsheets lose other control characters, and turn a carriage return into a line feed.
     let is_lost = |c: char| c.is_control() && !"\n\t".contains(c);
     !text.contains(is_lost) && !text.split(FOREIGN_BREAKS).skip(1).any(is_formula)
@@ -33,7 +33,7 @@ fn is_formula(cell: &str) -> bool {
     cell.trim_start_matches(|c: char| c.is_whitespace() || c == '"').starts_with(FORMULA_STARTS)
 }
 
-pub(super) fn write(to: &mut Vec<u8>, cells: [&str; 4]) {
+pub(crate) fn write(to: &mut Vec<u8>, cells: [&str; 4]) {
     let escape = |cell: &str| {
         let starts_with_escape = cell.trim_start().starts_with('\'');
         let is_escaped =
@@ -45,7 +45,7 @@ pub(super) fn write(to: &mut Vec<u8>, cells: [&str; 4]) {
     table.write_record(cells.map(escape)).expect("writing to memory does not fail");
 }
 
-pub(super) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String> {
+pub(crate) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String> {
     let options = &sink.options.csv;
     let Some(HeaderStart { offset, line, separator }) =
         layout::find_header(sample.bytes(), options)

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
-use super::signals::{self, Received};
+use crate::signals::{self, Received};
 
 /// A message from rdbctl.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Request {
+pub(crate) enum Request {
     /// Always the first message.
     Start(Start),
     Extend(Deadline),
@@ -32,20 +32,20 @@ pub(super) enum Request {
 
 /// How to start the command.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Start {
-    pub(super) command: Vec<OsString>,
+pub(crate) struct Start {
+    pub(crate) command: Vec<OsString>,
     /// The inherited descriptor that becomes the command's stdin.
-    pub(super) stdin: RawFd,
+    pub(crate) stdin: RawFd,
     /// Whether that is a terminal.
-    pub(super) is_interactive: bool,
+    pub(crate) is_interactive: bool,
     /// The signals that were blocked when rdbctl started.
-    pub(super) blocked: Vec<i32>,
-    pub(super) deadline: Deadline,
+    pub(crate) blocked: Vec<i32>,
+    pub(crate) deadline: Deadline,
 }
 
 /// A message from the supervisor.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Report {
+pub(crate) enum Report {
     /// The command has this process id.
     Started(i32),
     Stopped(#[serde(with = "signals::number")] Signal),
@@ -73,15 +73,15 @@ pub enum JobOutcome {
 
 /// A time on the system's monotonic clock. Unlike an [`Instant`], another process can read it.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Deadline(Duration);
+pub(crate) struct Deadline(Duration);
 
 impl Deadline {
     /// A pause between the two clock readings can only make the deadline earlier.
-    pub(super) fn at(instant: Instant) -> Self {
+    pub(crate) fn at(instant: Instant) -> Self {
         Self(monotonic_time() + instant.saturating_duration_since(Instant::now()))
     }
 
-    pub(super) fn remaining(self) -> Duration {
+    pub(crate) fn remaining(self) -> Duration {
         self.0.saturating_sub(monotonic_time())
     }
 }
@@ -91,39 +91,39 @@ fn monotonic_time() -> Duration {
 }
 
 /// One end of the socket pair.
-pub(super) struct Channel<Out, In> {
+pub(crate) struct Channel<Out, In> {
     lines: Lines<BufReader<UnixStream>>,
     messages: PhantomData<(Out, In)>,
 }
 
 impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
-    pub(super) fn new(socket: std::os::unix::net::UnixStream) -> io::Result<Self> {
+    pub(crate) fn new(socket: std::os::unix::net::UnixStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         let lines = BufReader::new(UnixStream::from_std(socket)?).lines();
         Ok(Self { lines, messages: PhantomData })
     }
 
     /// Sends a message. If the peer is gone, [`Self::receive`] reports that.
-    pub(super) async fn send(&mut self, message: &Out) {
+    pub(crate) async fn send(&mut self, message: &Out) {
         let mut line = serde_json::to_vec(message).expect("a message is plain data");
         line.push(b'\n');
         let _peer_gone = self.lines.get_mut().write_all(&line).await;
     }
 
     /// Returns the next message, or `None` if the peer is gone. Cancelling it loses no message.
-    pub(super) async fn receive(&mut self) -> Option<In> {
+    pub(crate) async fn receive(&mut self) -> Option<In> {
         serde_json::from_str(&self.lines.next_line().await.ok()??).ok()
     }
 
     /// Whether the peer has sent anything that was not received yet.
-    pub(super) fn has_message(&mut self) -> bool {
+    pub(crate) fn has_message(&mut self) -> bool {
         let reader = self.lines.get_mut();
         let socket = PollFd::new(reader.get_ref().as_fd(), PollFlags::POLLIN);
         !reader.buffer().is_empty() || poll(&mut [socket], PollTimeout::ZERO) == Ok(1)
     }
 
     /// Ends the messages to the peer, which can still send.
-    pub(super) async fn close(&mut self) {
+    pub(crate) async fn close(&mut self) {
         let _peer_gone = self.lines.get_mut().shutdown().await;
     }
 }

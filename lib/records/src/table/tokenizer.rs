@@ -6,7 +6,7 @@
 
 use std::io::BufRead;
 
-use crate::records::{ROW_BYTES_MAX, at_line};
+use crate::{ROW_BYTES_MAX, at_line};
 
 /// The maximum number of cells in a row, several times the columns of a spreadsheet. It bounds
 /// memory, which empty cells take too.

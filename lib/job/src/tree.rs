@@ -18,7 +18,7 @@ use tokio::time::sleep;
 const KILL_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The processes of the command.
-pub(super) struct Tree {
+pub(crate) struct Tree {
     /// The children that this process inherited, as in `helper & exec rdbctl lock`.
     unrelated: Vec<Pid>,
     /// The command's first process.
@@ -27,24 +27,24 @@ pub(super) struct Tree {
 
 impl Tree {
     /// Tracks the processes that this process starts from now on.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         adopt_orphans();
         let all = Self { unrelated: Vec::new(), command: None };
         let unrelated = all.processes(|_| true).iter().map(|process| process.pid).collect();
         Self { unrelated, command: None }
     }
 
-    pub(super) fn set_command(&mut self, pid: i32) {
+    pub(crate) fn set_command(&mut self, pid: i32) {
         self.command = Some(Pid::from_raw(pid));
     }
 
     /// Lists the processes that have not detached from `session`, as daemons do.
-    pub(super) fn attached(&self, session: Pid) -> Vec<Process> {
+    pub(crate) fn attached(&self, session: Pid) -> Vec<Process> {
         self.processes(|pid| getsid(Some(pid)).ok().is_none_or(|sid| sid == session))
     }
 
     /// Kills all processes, and waits until they are gone.
-    pub(super) async fn kill(&self) {
+    pub(crate) async fn kill(&self) {
         let mut pause = Duration::from_millis(1);
         loop {
             let processes = self.processes(|_| true);
@@ -83,13 +83,13 @@ impl Tree {
 
 /// Kills a child that has not been reaped, and the process group that it may lead. This needs no
 /// list of processes, so it is quick, and works without `/proc`.
-pub(super) fn kill_child(pid: Pid) {
+pub(crate) fn kill_child(pid: Pid) {
     let _leads_no_group = killpg(pid, Signal::SIGKILL);
     let _already_ended = kill(pid, Signal::SIGKILL);
 }
 
 /// Yields the children that have ended, stopped or continued since the last call.
-pub(super) fn reap() -> impl Iterator<Item = (Pid, WaitStatus)> {
+pub(crate) fn reap() -> impl Iterator<Item = (Pid, WaitStatus)> {
     let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
     iter::from_fn(move || {
         let (pid, status) = wait(options).ok()??;

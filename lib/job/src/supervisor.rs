@@ -15,10 +15,10 @@ use rustix::process::WaitStatus;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::channel::{Channel, JobOutcome, Report, Request, Start};
-use super::signals::{ENDING, JOB_CONTROL, Received, Signals};
-use super::spawn::{Spawned, spawn};
-use super::tree::{self, Tree};
+use crate::channel::{Channel, JobOutcome, Report, Request, Start};
+use crate::signals::{ENDING, JOB_CONTROL, Received, Signals};
+use crate::spawn::{Spawned, spawn};
+use crate::tree::{self, Tree};
 
 /// The process's name. It lacks `rdbctl`, so that killing that by name spares the supervisor.
 const NAME: &str = "lock-supervisor";
@@ -51,7 +51,7 @@ struct Supervisor<'s> {
 }
 
 /// Returns the command that starts a supervisor with its end of the channel.
-pub(super) fn command(channel: UnixStream) -> Command {
+pub(crate) fn command(channel: UnixStream) -> Command {
     let mut command = Command::new(platform::current::executable());
     command.arg0(NAME).arg(FLAG).stdin(OwnedFd::from(channel));
     command

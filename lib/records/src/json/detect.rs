@@ -11,9 +11,9 @@ use serde_json::value::RawValue;
 
 use super::fields::{ETCD_RESPONSE, Fields, ROW, Shape};
 use super::{ambiguous, syntax_error};
-use crate::records::InputFormat::{self, Consul, Etcd, Jsonl, Object};
-use crate::records::at_line;
-use crate::records::text::Sample;
+use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
+use crate::at_line;
+use crate::text::Sample;
 
 /// A single object with `key`, `value` and more other fields than this is unlikely to be one row.
 const EXTRA_FIELDS_MAX: usize = 16;
@@ -30,20 +30,20 @@ struct Outline {
 }
 
 /// Whether the text starts like JSON. The title of a table may start with a bracket too.
-pub(in crate::records) fn starts(text: &[u8]) -> bool {
+pub(crate) fn starts(text: &[u8]) -> bool {
     let [b'{' | b'[', rest @ ..] = text.trim_ascii_start() else { return false };
     matches!(rest.trim_ascii_start(), [] | [b'"' | b'{' | b'}' | b']', ..])
 }
 
 /// Whether the text starts like JSON once its leading comments and code fences are skipped.
-pub(in crate::records) fn starts_after_comment(text: &[u8]) -> bool {
+pub(crate) fn starts_after_comment(text: &[u8]) -> bool {
     let is_comment =
         |line: &[u8]| ["#", "//", "/*", "```"].iter().any(|mark| line.starts_with(mark.as_bytes()));
     let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     lines.find(|line| !line.is_empty() && !is_comment(line)).is_some_and(starts)
 }
 
-pub(in crate::records) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat, String> {
+pub(crate) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat, String> {
     let blank = sample.bytes().iter().take_while(|byte| byte.is_ascii_whitespace());
     let line = blank.filter(|byte| **byte == b'\n').count() as u64 + 1;
     let is_list = sample.bytes().trim_ascii_start().starts_with(b"[");

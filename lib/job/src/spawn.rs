@@ -10,15 +10,15 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, getpgrp, getsid, setsid};
 use platform::current::has_terminal;
 
-use super::channel::Start;
-use super::signals::{self, ENDING};
+use crate::channel::Start;
+use crate::signals::{self, ENDING};
 
 /// The command's first process.
-pub(super) struct Spawned {
-    pub(super) pid: Pid,
-    pub(super) session: Pid,
+pub(crate) struct Spawned {
+    pub(crate) pid: Pid,
+    pub(crate) session: Pid,
     /// rdbctl's process group, if the command started in it.
-    pub(super) shared_group: Option<Pid>,
+    pub(crate) shared_group: Option<Pid>,
 }
 
 /// Starts the command, and moves this process to a new session, where signals to rdbctl's process
@@ -26,7 +26,7 @@ pub(super) struct Spawned {
 ///
 /// With a terminal, the command stays in rdbctl's process group, and so is part of the shell's job.
 /// Otherwise it gets its own, so that a signal to rdbctl's group does not reach it twice.
-pub(super) fn spawn(start: &Start) -> io::Result<Spawned> {
+pub(crate) fn spawn(start: &Start) -> io::Result<Spawned> {
     let mut mask = SigSet::thread_get_mask()?;
     for signal in &signals::forwarded() {
         if !start.blocked.contains(&(signal as i32)) {

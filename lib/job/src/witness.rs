@@ -9,11 +9,11 @@ use std::process::Child;
 
 use nix::sys::signal::{SigSet, Signal};
 
-use super::signals::ENDING;
-use super::supervisor;
+use crate::signals::ENDING;
+use crate::supervisor;
 
 /// A supervisor that never gets a command.
-pub(super) struct Witness {
+pub(crate) struct Witness {
     process: Child,
     /// The process exits when this closes.
     _channel: UnixStream,
@@ -22,14 +22,14 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    pub(super) fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let process = supervisor::command(theirs).spawn()?;
         Ok(Self { process, _channel: ours, unhandled: SigSet::empty() })
     }
 
     /// Whether the group got `signal` since the last call for it.
-    pub(super) fn take(&mut self, signal: Signal) -> bool {
+    pub(crate) fn take(&mut self, signal: Signal) -> bool {
         // Repeating one of the others is harmless.
         if !ENDING.contains(&signal) && !matches!(signal, Signal::SIGUSR1 | Signal::SIGUSR2) {
             return false;

@@ -16,14 +16,14 @@ use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use super::InputFormat::{self, Consul, Etcd, Jsonl, Object};
-use super::{ExportRow, NOT_UTF8, Sink, at_line, decode, quoted};
-pub(super) use detect::{detect, starts, starts_after_comment};
+use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
+use crate::{ExportRow, NOT_UTF8, Sink, at_line, decode, quoted};
+pub(crate) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
 
 /// What the lines of an export begin with.
-pub(super) const START: &str = r#"{"collection":"#;
+pub(crate) const START: &str = r#"{"collection":"#;
 
 #[derive(Serialize)]
 struct Line<'l> {
@@ -61,7 +61,7 @@ enum Place {
     Kvs,
 }
 
-pub(super) fn write(
+pub(crate) fn write(
     to: &mut Vec<u8>,
     [collection, key, value, encoding]: [&str; 4],
     row: ExportRow<'_>,
@@ -74,7 +74,7 @@ pub(super) fn write(
     to.push(b'\n');
 }
 
-pub(super) fn read(
+pub(crate) fn read(
     from: impl BufRead,
     format: InputFormat,
     sink: &mut Sink<'_>,
