@@ -127,3 +127,63 @@ impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
         let _peer_gone = self.lines.get_mut().shutdown().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::ffi::OsStringExt;
+
+    use super::*;
+
+    fn pair() -> (Channel<Request, Report>, Channel<Report, Request>) {
+        let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
+        (Channel::new(ours).unwrap(), Channel::new(theirs).unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_command_may_contain_line_ends_and_invalid_utf8() {
+        let (mut job, mut supervisor) = pair();
+        let command = vec![OsString::from_vec(b"a\n\xff".to_vec())];
+        let start = Start {
+            command: command.clone(),
+            stdin: 0,
+            is_interactive: false,
+            blocked: Vec::new(),
+            deadline: Deadline::at(Instant::now()),
+        };
+        job.send(&Request::Start(start)).await;
+
+        let received = supervisor.receive().await;
+        assert!(matches!(received, Some(Request::Start(start)) if start.command == command));
+    }
+
+    #[tokio::test]
+    async fn a_message_is_pending_until_it_is_received() {
+        let (mut job, mut supervisor) = pair();
+        supervisor.send(&Report::Stopped(Signal::SIGTSTP)).await;
+        supervisor.send(&Report::Continued).await;
+
+        assert!(job.has_message());
+        assert!(matches!(job.receive().await, Some(Report::Stopped(Signal::SIGTSTP))));
+        assert!(job.has_message());
+        assert!(matches!(job.receive().await, Some(Report::Continued)));
+        assert!(!job.has_message());
+    }
+
+    #[tokio::test]
+    async fn a_closed_channel_still_receives_the_outcome() {
+        let (mut job, mut supervisor) = pair();
+        job.close().await;
+        assert!(supervisor.receive().await.is_none());
+
+        supervisor.send(&Report::Ended(JobOutcome::Unsupervised)).await;
+        assert!(matches!(job.receive().await, Some(Report::Ended(JobOutcome::Unsupervised))));
+    }
+
+    #[test]
+    fn a_deadline_is_never_later_than_its_instant() {
+        let hour = Duration::from_secs(3600);
+        let remaining = Deadline::at(Instant::now() + hour).remaining();
+        assert!((hour / 2..=hour).contains(&remaining));
+        assert!(Deadline::at(Instant::now()).remaining().is_zero());
+    }
+}
