@@ -23,6 +23,7 @@ mod delete_prefix;
 mod desync;
 #[cfg(test)]
 mod dev;
+#[cfg(test)]
 mod diagnostics;
 #[cfg(test)]
 mod dialect;
