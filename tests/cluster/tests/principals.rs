@@ -61,7 +61,8 @@ async fn each_principal_is_authorized_according_to_the_table() {
     let admin = operator.enable_auth(false, None).await.unwrap().token;
     for (_, request) in rows() {
         let reads_backup = request.contains("/v1/backups") && request != "GET /v1/backups";
-        let is_secret = request.contains("/v1/auth/") || reads_backup;
+        let secret_paths = ["/v1/auth/", "/v1/top", "/v1/slow", "/v1/log"];
+        let is_secret = secret_paths.iter().any(|path| request.contains(path)) || reads_backup;
         let expected = if is_secret { '1' } else { '+' };
         assert_eq!(outcome(node, request).await, expected, "before it is closed: {request}");
     }
