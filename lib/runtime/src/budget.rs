@@ -232,7 +232,7 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// A buffer with its reservation. As the owner of a [`bytes::Bytes`], it keeps the reservation
+/// A buffer with its reservation. As the owner of a `bytes::Bytes`, it keeps the reservation
 /// until the last clone is dropped.
 #[derive(Debug)]
 pub struct Reserved<B, R = Reservation> {
