@@ -8,7 +8,8 @@
 //! ```no_run
 //! # async fn example(admin: client::Client) -> Result<(), client::Error> {
 //! use client::auth::{Permission, RoleChange, Rule};
-//! let (collection, prefix) = ("users".to_owned(), String::new());
+//! let collection = "users".to_owned();
+//! let prefix = String::new();
 //! let rules = vec![Rule { collection, prefix, allow: [Permission::Read].into() }];
 //! admin.change_role("reader", &RoleChange { rules, ..RoleChange::default() }).await?;
 //! let secret = admin.create_token("reader", Some("web"), None).await?.token;
