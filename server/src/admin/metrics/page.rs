@@ -31,7 +31,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     page.family(&metric::SHORT_HISTORIES).sample(&[], diagnostics.short_histories.len());
     write_quotas(&mut page, &diagnostics);
     write_backups(&mut page, &diagnostics);
-    describe_auth(&mut page, state);
+    write_auth(&mut page, state);
     write_connections(&mut page, &state.counters);
     write_certificates(&mut page, state);
     write_cluster(&mut page, &status);
@@ -142,7 +142,7 @@ fn write_memory(page: &mut Exposition, memory: &NodeMemory) {
     }
 }
 
-fn describe_auth(page: &mut Exposition, state: &ServerState) {
+fn write_auth(page: &mut Exposition, state: &ServerState) {
     let AuthStatus { enabled, open, may_be_old } = state.auth_status();
     page.family(&metric::AUTH_ENABLED).sample(&[], u8::from(enabled));
     page.family(&metric::AUTH_OPEN).sample(&[], u8::from(open));
