@@ -31,7 +31,7 @@ pub(super) struct PendingCall {
     pub(super) deadline: Instant,
     /// Whether the call fails at a limit of the caller's role instead of being retried.
     pub(super) fails_when_throttled: bool,
-    stage: Arc<AtomicU8>,
+    shared: Arc<Shared>,
     done: oneshot::Sender<CallResult>,
 }
 
@@ -39,8 +39,16 @@ pub(super) struct PendingCall {
 #[derive(Debug)]
 pub(super) struct Ticket {
     writes: bool,
-    stage: Arc<AtomicU8>,
+    shared: Arc<Shared>,
     result: oneshot::Receiver<CallResult>,
+}
+
+/// What both halves of a call know.
+#[derive(Debug)]
+struct Shared {
+    stage: AtomicU8,
+    /// Why a node last rejected the call. The driver writes it, and the caller reads it.
+    rejection: Mutex<Option<String>>,
 }
 
 /// The code and message of the last connection failure. A new connection clears it.
@@ -49,11 +57,17 @@ pub(super) struct LastFailure(Mutex<Option<(&'static str, String)>>);
 
 impl PendingCall {
     pub(super) fn new(action: Action, deadline: Instant) -> (Self, Ticket) {
-        let stage = Arc::new(AtomicU8::new(WAITING));
+        let stage = AtomicU8::new(WAITING);
+        let shared = Arc::new(Shared { stage, rejection: Mutex::default() });
         let (done, result) = oneshot::channel();
-        let call =
-            Self { action, deadline, fails_when_throttled: false, stage: Arc::clone(&stage), done };
-        let ticket = Ticket { writes: call.writes(), stage, result };
+        let call = Self {
+            action,
+            deadline,
+            fails_when_throttled: false,
+            shared: Arc::clone(&shared),
+            done,
+        };
+        let ticket = Ticket { writes: call.writes(), shared, result };
         (call, ticket)
     }
 
@@ -65,13 +79,19 @@ impl PendingCall {
     /// Marks the call as sent. Returns false if the caller has given up, and the call must then not
     /// be sent.
     pub(super) fn begin(&self) -> bool {
-        let begun = self.stage.compare_exchange(WAITING, SENT, Ordering::AcqRel, Ordering::Acquire);
+        let stage = &self.shared.stage;
+        let begun = stage.compare_exchange(WAITING, SENT, Ordering::AcqRel, Ordering::Acquire);
         begun != Err(GIVEN_UP) && !self.done.is_closed()
     }
 
     /// Returns whether the call has been marked as sent.
     pub(super) fn has_begun(&self) -> bool {
-        self.stage.load(Ordering::Acquire) == SENT
+        self.shared.stage.load(Ordering::Acquire) == SENT
+    }
+
+    /// Keeps the reason for a retry, so that a timeout during that retry can name it.
+    pub(super) fn record_rejection(&self, code: &str, message: &str) {
+        *self.shared.rejection.lock() = Some(format!("{code}: {message}"));
     }
 
     pub(super) fn complete(self, result: CallResult) {
@@ -89,10 +109,14 @@ impl Ticket {
     /// `NotApplied`.
     pub(super) fn give_up(&self, last_failure: &LastFailure) -> Error {
         let last = last_failure.0.lock().clone();
-        let (code, message) =
+        let (code, mut message) =
             last.unwrap_or_else(|| ("no_answer", "timed out waiting for a response".to_owned()));
-        let unsent =
-            self.stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire);
+        if let Some(rejection) = self.shared.rejection.lock().as_deref() {
+            message = format!("{message}; an earlier attempt failed with {rejection}");
+        }
+
+        let stage = &self.shared.stage;
+        let unsent = stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire);
         let code = code.to_owned();
         if unsent.is_ok() || !self.writes {
             return Error::NotApplied { code, message };

@@ -123,3 +123,22 @@ async fn without_a_node_nothing_was_applied() {
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     assert!(matches!(&error, Error::NotApplied { code, .. } if code == "unreachable"), "{error}");
 }
+
+#[tokio::test]
+async fn a_timeout_during_a_retry_names_the_earlier_error() {
+    let cluster = Cluster::start(1).await;
+    let stream = stream(&cluster);
+    let no_leader = Unavailable::NoLeader { group: GroupId(1) };
+    cluster.fake.plan([Fault::Fail(no_leader.into()), Fault::Held]);
+    let put = tokio::spawn(async move { stream.put("c", "k", "v").await });
+    while cluster.fake.calls() < 2 && !put.is_finished() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(3600)).await;
+    let error = put.await.unwrap().unwrap_err();
+
+    assert_eq!(error.applied(), Applied::Unknown, "{error}");
+    assert!(error.to_string().contains("no_leader"), "{error}");
+}
