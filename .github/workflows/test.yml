@@ -32,8 +32,11 @@ jobs:
             target/debug/build
             target/debug/deps
             target/released
-      # A pull request is checked out as a merge, whose first parent is its base.
-      - run: .ci/run --since HEAD^
+      # A pull request is checked out as a merge, whose first parent is its base. After the first
+      # push or a forced one, the earlier commit is not in the history.
+      - run: .ci/run --since "$(git rev-parse --quiet --verify "$BASE^{commit}" || echo HEAD^)"
+        env:
+          BASE: ${{ github.event_name == 'push' && github.event.before || 'HEAD^' }}
       - if: failure()
         uses: actions/upload-artifact@v7
         with:
