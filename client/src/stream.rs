@@ -268,7 +268,8 @@ impl Stream {
     }
 
     async fn call(&self, action: Action) -> Result<StreamResult, Error> {
-        let deadline = Instant::now() + self.timeout;
+        let started = Instant::now();
+        let deadline = started + self.timeout;
         let (mut call, mut ticket) = PendingCall::new(action, deadline);
         call.fails_when_throttled = self.fails_when_throttled;
         let finished = timeout_at(deadline, async {
@@ -278,7 +279,7 @@ impl Stream {
         match finished.await {
             Ok(Some(result)) => result,
             // The runtime is shutting down, or the deadline has passed.
-            Ok(None) | Err(_) => Err(ticket.give_up(&self.last_failure)),
+            Ok(None) | Err(_) => Err(ticket.give_up(&self.last_failure, started)),
         }
     }
 }

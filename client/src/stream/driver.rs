@@ -285,7 +285,7 @@ impl Driver {
             open.call.complete(Err(error));
             return true;
         };
-        open.call.record_rejection(&failed.code, &failed.message);
+        self.last_failure.record_rejection(&failed.code, &failed.message);
         self.open.insert(sequence, open);
         self.later.insert((Instant::now() + pause, sequence));
         matches!(trouble, Trouble::Busy)

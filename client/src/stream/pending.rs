@@ -31,7 +31,7 @@ pub(super) struct PendingCall {
     pub(super) deadline: Instant,
     /// Whether the call fails at a limit of the caller's role instead of being retried.
     pub(super) fails_when_throttled: bool,
-    shared: Arc<Shared>,
+    stage: Arc<AtomicU8>,
     done: oneshot::Sender<CallResult>,
 }
 
@@ -39,35 +39,27 @@ pub(super) struct PendingCall {
 #[derive(Debug)]
 pub(super) struct Ticket {
     writes: bool,
-    shared: Arc<Shared>,
+    stage: Arc<AtomicU8>,
     result: oneshot::Receiver<CallResult>,
 }
 
-/// What both halves of a call know.
-#[derive(Debug)]
-struct Shared {
-    stage: AtomicU8,
-    /// Why a node last rejected the call. The driver writes it, and the caller reads it.
-    rejection: Mutex<Option<String>>,
-}
-
-/// The code and message of the last connection failure. A new connection clears it.
+/// Why calls are delayed. The driver writes it, and callers that time out read it.
 #[derive(Debug, Default)]
-pub(super) struct LastFailure(Mutex<Option<(&'static str, String)>>);
+pub(super) struct LastFailure {
+    /// The code and message of the last connection failure. A new connection clears it.
+    connection: Mutex<Option<(&'static str, String)>>,
+    /// When and why a node last rejected a call that was then retried. All calls share it, because
+    /// the stream leaves a node after one rejection, and misses those of its other calls.
+    rejection: Mutex<Option<(Instant, String)>>,
+}
 
 impl PendingCall {
     pub(super) fn new(action: Action, deadline: Instant) -> (Self, Ticket) {
-        let stage = AtomicU8::new(WAITING);
-        let shared = Arc::new(Shared { stage, rejection: Mutex::default() });
+        let stage = Arc::new(AtomicU8::new(WAITING));
         let (done, result) = oneshot::channel();
-        let call = Self {
-            action,
-            deadline,
-            fails_when_throttled: false,
-            shared: Arc::clone(&shared),
-            done,
-        };
-        let ticket = Ticket { writes: call.writes(), shared, result };
+        let call =
+            Self { action, deadline, fails_when_throttled: false, stage: Arc::clone(&stage), done };
+        let ticket = Ticket { writes: call.writes(), stage, result };
         (call, ticket)
     }
 
@@ -79,19 +71,13 @@ impl PendingCall {
     /// Marks the call as sent. Returns false if the caller has given up, and the call must then not
     /// be sent.
     pub(super) fn begin(&self) -> bool {
-        let stage = &self.shared.stage;
-        let begun = stage.compare_exchange(WAITING, SENT, Ordering::AcqRel, Ordering::Acquire);
+        let begun = self.stage.compare_exchange(WAITING, SENT, Ordering::AcqRel, Ordering::Acquire);
         begun != Err(GIVEN_UP) && !self.done.is_closed()
     }
 
     /// Returns whether the call has been marked as sent.
     pub(super) fn has_begun(&self) -> bool {
-        self.shared.stage.load(Ordering::Acquire) == SENT
-    }
-
-    /// Keeps the reason for a retry, so that a timeout during that retry can name it.
-    pub(super) fn record_rejection(&self, code: &str, message: &str) {
-        *self.shared.rejection.lock() = Some(format!("{code}: {message}"));
+        self.stage.load(Ordering::Acquire) == SENT
     }
 
     pub(super) fn complete(self, result: CallResult) {
@@ -107,16 +93,10 @@ impl Ticket {
 
     /// Abandons the call, and returns its error: `Unknown` for a write that was sent, and otherwise
     /// `NotApplied`.
-    pub(super) fn give_up(&self, last_failure: &LastFailure) -> Error {
-        let last = last_failure.0.lock().clone();
-        let (code, mut message) =
-            last.unwrap_or_else(|| ("no_answer", "timed out waiting for a response".to_owned()));
-        if let Some(rejection) = self.shared.rejection.lock().as_deref() {
-            message = format!("{message}; an earlier attempt failed with {rejection}");
-        }
-
-        let stage = &self.shared.stage;
-        let unsent = stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire);
+    pub(super) fn give_up(&self, last_failure: &LastFailure, started: Instant) -> Error {
+        let (code, message) = last_failure.explain_timeout(started);
+        let unsent =
+            self.stage.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire);
         let code = code.to_owned();
         if unsent.is_ok() || !self.writes {
             return Error::NotApplied { code, message };
@@ -127,11 +107,29 @@ impl Ticket {
 
 impl LastFailure {
     pub(super) fn record(&self, code: &'static str, message: String) {
-        *self.0.lock() = Some((code, message));
+        *self.connection.lock() = Some((code, message));
+    }
+
+    pub(super) fn record_rejection(&self, code: &str, message: &str) {
+        *self.rejection.lock() = Some((Instant::now(), format!("{code}: {message}")));
     }
 
     pub(super) fn clear(&self) {
-        *self.0.lock() = None;
+        *self.connection.lock() = None;
+    }
+
+    /// Returns the code and message for a call that has waited since `started`.
+    fn explain_timeout(&self, started: Instant) -> (&'static str, String) {
+        let connection = self.connection.lock().clone();
+        let timed_out = || ("no_answer", "timed out waiting for a response".to_owned());
+        let (code, message) = connection.unwrap_or_else(timed_out);
+
+        match &*self.rejection.lock() {
+            Some((at, reason)) if *at >= started => {
+                (code, format!("{message}; a node last responded with {reason}"))
+            }
+            _ => (code, message),
+        }
     }
 }
 
@@ -149,7 +147,7 @@ mod tests {
     #[test]
     fn a_call_that_was_given_up_as_not_applied_is_never_sent() {
         let (call, ticket) = put();
-        assert_eq!(ticket.give_up(&LastFailure::default()).applied(), Applied::No);
+        assert_eq!(ticket.give_up(&LastFailure::default(), Instant::now()).applied(), Applied::No);
         assert!(!call.begin());
     }
 
@@ -157,10 +155,13 @@ mod tests {
     fn a_call_that_was_sent_is_unknown_unless_it_reads() {
         let (call, ticket) = put();
         assert!(call.begin() && call.begin(), "it may be sent again");
-        assert_eq!(ticket.give_up(&LastFailure::default()).applied(), Applied::Unknown);
+        assert_eq!(
+            ticket.give_up(&LastFailure::default(), Instant::now()).applied(),
+            Applied::Unknown
+        );
         let (call, ticket) =
             PendingCall::new(Action::Get(kv::GetRequest::default()), Instant::now());
         assert!(call.begin());
-        assert_eq!(ticket.give_up(&LastFailure::default()).applied(), Applied::No);
+        assert_eq!(ticket.give_up(&LastFailure::default(), Instant::now()).applied(), Applied::No);
     }
 }

@@ -125,20 +125,26 @@ async fn without_a_node_nothing_was_applied() {
 }
 
 #[tokio::test]
-async fn a_timeout_during_a_retry_names_the_earlier_error() {
+async fn timeouts_name_the_error_that_made_the_stream_retry() {
     let cluster = Cluster::start(1).await;
     let stream = stream(&cluster);
     let no_leader = Unavailable::NoLeader { group: GroupId(1) };
-    cluster.fake.plan([Fault::Fail(no_leader.into()), Fault::Held]);
-    let put = tokio::spawn(async move { stream.put("c", "k", "v").await });
-    while cluster.fake.calls() < 2 && !put.is_finished() {
+    // The stream reconnects after one rejection, so the other call gets none of its own.
+    cluster.fake.plan([Fault::Held, Fault::Fail(no_leader.into()), Fault::Held, Fault::Held]);
+    let puts =
+        tokio::spawn(
+            async move { join_all(["a", "b"].map(|key| stream.put("c", key, "v"))).await },
+        );
+    while cluster.fake.calls() < 4 && !puts.is_finished() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(3600)).await;
-    let error = put.await.unwrap().unwrap_err();
 
-    assert_eq!(error.applied(), Applied::Unknown, "{error}");
-    assert!(error.to_string().contains("no_leader"), "{error}");
+    for result in puts.await.unwrap() {
+        let error = result.unwrap_err();
+        assert_eq!(error.applied(), Applied::Unknown, "{error}");
+        assert!(error.to_string().contains("no_leader"), "{error}");
+    }
 }
