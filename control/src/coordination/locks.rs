@@ -12,6 +12,8 @@
 //!   joined. Otherwise a retry could get the lock while a slow first attempt leaves the queue.
 //! * LOCK-4: a request whose client has left withdraws only if no retry has reported its place.
 //!   Both first write under the same request id, so the log lets only one of them run.
+//! * LOCK-5: a request that finds its row in the queue uses up the id of its put, even if the put
+//!   was rejected for space. Otherwise a delayed attempt could join again after the unlock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -78,8 +80,11 @@ impl Locks for Control {
             _ if error.applied() == Applied::Unknown => error,
             _ => steps.unknown(),
         };
-        let joined = self.join(steps.write_step("join"), &request, lease.id).await;
-        let joined = if is_new { joined.map_err(unknown)? } else { joined? };
+        let joined = match self.join(steps.write_step("join"), &request, lease.id).await {
+            Ok(joined) => joined,
+            Err(error) if is_new => return Err(unknown(error)),
+            Err(error) => Box::pin(self.keep_place(&steps, &request.lock, lease.id, error)).await?,
+        };
 
         // A client that leaves never learns of a new lease, so it could not release the lock.
         let may_be_retried = steps.call.request_id.is_some();
@@ -183,6 +188,34 @@ impl Control {
 
         let txn = valid(&request.lock, txn);
         transaction::run(&self.router, call, &txn).await
+    }
+
+    /// Lets a contender that is already queued go on although there was no space to join, because
+    /// it needs no new row. In all other cases, returns the `error` of [`Self::join`].
+    async fn keep_place(
+        &self,
+        steps: &Steps,
+        lock: &LockName,
+        lease: LeaseId,
+        error: RequestError,
+    ) -> Result<Transacted, RequestError> {
+        match &error {
+            RequestError::Unavailable(cause) if cause.is_out_of_space() => {}
+            // An earlier attempt may have used the id for the write below.
+            RequestError::QuotaExceeded { .. } | RequestError::IdReused => {}
+            _ => return Err(error),
+        }
+
+        let key = lock.key(lease);
+        let read = Read::Rows(RangeRead { keys_only: true, ..RangeRead::key(key.clone()) });
+        let found = self.read_ordered(steps.read(), &lock.collection, read).await?;
+        if !matches!(found, Some((ReadOutput::Rows { rows, .. }, _)) if !rows.is_empty()) {
+            return Err(error);
+        }
+
+        // This changes no row, so it needs no space, but it takes the id of the join (LOCK-5).
+        let txn = valid(lock, delete_if_version(key, NO_ROW));
+        transaction::run(&self.router, steps.write_step("join"), &txn).await
     }
 
     /// Deletes the contender's row if it has this version. Only the first such call of all attempts

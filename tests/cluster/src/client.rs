@@ -136,6 +136,11 @@ impl Client {
         execute(self.http.request(method, self.url(path)).body(body)).await
     }
 
+    /// Sends a POST request without a body, with this `Idempotency-Key`.
+    pub async fn post_with_key(&self, path: &str, key: &str) -> Reply {
+        execute(self.http.post(self.url(path)).header("idempotency-key", key)).await
+    }
+
     /// Sends a request with `Connection: close`.
     pub async fn request_once(&self, method: &str, path: &str) -> Reply {
         let method = Method::from_bytes(method.as_bytes()).expect("a method of the test");

@@ -2,6 +2,7 @@
 
 mod disks;
 mod history;
+mod locks;
 mod shrink;
 
 use std::time::Duration;
