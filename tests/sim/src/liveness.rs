@@ -89,9 +89,14 @@ pub fn set_links(
 
 /// Runs the phase on a quiescent cluster, with a random defect. It also ends the run's load.
 pub fn run(testbed: &mut Testbed<'_>) {
-    // A node stays at fault for some seconds after an earlier fault has healed.
+    // After an earlier fault has healed, a node stays at fault for some seconds. A connection that
+    // has lost packets stays dead until the watchdog closes it, at first without a stall.
     run::poll(testbed, |testbed| {
-        let has_returned = |n| gets_requests(testbed, n) && own_stalls(testbed, n).is_empty();
+        let has_returned = |n| {
+            gets_requests(testbed, n)
+                && reaches_all(testbed, n)
+                && own_stalls(testbed, n).is_empty()
+        };
         let absent = testbed.present().into_iter().find(|n| !has_returned(*n));
         absent.map_or(Ok(()), |n| Err(format!("node {n} returns: {:?}", own_stalls(testbed, n))))
     });
@@ -141,6 +146,13 @@ fn choose_minority(testbed: &mut Testbed<'_>) -> Vec<usize> {
 
 fn id_of(testbed: &Testbed<'_>, n: usize) -> Option<NodeId> {
     Some(testbed.node(n).running()?.member.get()?.me)
+}
+
+/// Whether every node has responded to the last hello of node `n`.
+fn reaches_all(testbed: &Testbed<'_>, n: usize) -> bool {
+    let cluster = testbed.node(n).running().and_then(|node| node.cluster().ok());
+    let mut ids = testbed.present().into_iter().filter_map(|other| id_of(testbed, other));
+    cluster.is_some_and(|cluster| ids.all(|id| cluster.is_reachable(id)))
 }
 
 /// Whether node `n` leads some group, as far as the node `observer` knows.
