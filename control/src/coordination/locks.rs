@@ -213,7 +213,7 @@ impl Control {
             return Err(error);
         }
 
-        // This changes no row, so it needs no space, but it takes the id of the join (LOCK-5).
+        // This changes no row and is admitted as a delete, but takes the id of the join (LOCK-5).
         let txn = valid(lock, delete_if_version(key, NO_ROW));
         transaction::run(&self.router, steps.write_step("join"), &txn).await
     }
