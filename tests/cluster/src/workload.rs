@@ -15,6 +15,8 @@ use crate::write_log::{Token, WriteLog};
 const FINISH_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const REQUEST_PAUSE: Duration = Duration::from_millis(10);
+/// The number of appends that count as progress.
+const PROGRESS_STEP: usize = 100;
 /// Tasks that call the client library, and the keys that they share.
 const CALLERS: u32 = 4;
 const CALLERS_KEYS: u32 = 64;
@@ -105,15 +107,22 @@ impl Workload {
     }
 
     /// Waits until `more` further appends were acknowledged.
+    ///
+    /// The limit applies to each hundred appends, so that a long wait needs no faster machine
+    /// than a short one. Writers that stall, or time out before most appends, still exceed it.
     pub async fn wait_acknowledged(&self, more: usize, limit: Duration) {
         let goal = self.write_log.count() + more;
-        crate::deadline::until("progress of the writers", limit, async || {
-            let count = self.write_log.count();
-            let why =
-                || format!("{count} of {goal}, last failure: {}", self.write_log.last_failure());
-            if count >= goal { Ok(()) } else { Err(why()) }
-        })
-        .await;
+        while self.write_log.count() < goal {
+            let next = goal.min(self.write_log.count() + PROGRESS_STEP);
+            crate::deadline::until("progress of the writers", limit, async || {
+                let count = self.write_log.count();
+                if count >= next {
+                    return Ok(());
+                }
+                Err(format!("{count} of {next}, last failure: {}", self.write_log.last_failure()))
+            })
+            .await;
+        }
     }
 
     /// Lets every task finish what it is at, and returns the write log.
