@@ -63,6 +63,9 @@ impl Testbed {
         let fault = format!("{} with {kind}", self.names(&[n]));
         let outage = outage.map_err(|why| format!("{fault} stops the others: {why}"))?;
         self.until_ready_again(n).await?;
+        if outage.is_zero() {
+            return Ok(format!("{fault}: no request failed"));
+        }
         Ok(format!("{fault}: the last error came after {outage:.1?}"))
     }
 
