@@ -14,7 +14,21 @@ async fn start() -> Cluster {
     let cluster = Cluster::start_with(Options::default().nodes(3).groups(1).replicas(3)).await;
     cluster.library().put("rows", "k", "before the image").await.unwrap();
     cluster.wait_caught_up(WAIT_MAX).await;
+
+    // The cluster serves before its followers have met each other, which can take another second.
+    for node in &cluster.nodes {
+        wait_for_generations(node, cluster.nodes.len() - 1).await;
+    }
     cluster
+}
+
+/// Waits until the node has stored the generations of its peers, and so stops writing that file.
+async fn wait_for_generations(node: &Node, peers: usize) {
+    until("the generations of all peers", WAIT_MAX, async || {
+        let stored = std::fs::read_to_string(node.data.join("editions")).unwrap();
+        if stored.matches("incarnation").count() == peers { Ok(()) } else { Err(stored) }
+    })
+    .await;
 }
 
 /// Takes an atomic image of a node. The clone has its own ports, and reads its seeds from a file.
