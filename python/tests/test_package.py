@@ -36,6 +36,20 @@ def test_the_fixture_gives_each_test_an_empty_collection(monkeypatch):
     assert "cannot find the program ./none" in python("-m", "pytest", "--rdb-binary=./none").stdout
 
 
+def test_the_plugin_keeps_the_names_and_scopes_of_release_0_5(pytestconfig):
+    plugin = pytestconfig.pluginmanager.get_plugin("rdb_client")
+    assert plugin.__name__ == "rdb_client.pytest_plugin"
+
+    test = "def test(pytestconfig): assert pytestconfig.getoption('--rdb-binary') == 'rdb'"
+    Path("test_option.py").write_text(test)
+    assert "1 passed" in python("-m", "pytest", "test_option.py").stdout
+
+    # The plan marks each fixture with its scope: S for the session, F for a function.
+    Path("test_fixtures.py").write_text("def test(rdb_db, rdb_collection): pass")
+    plan = python("-m", "pytest", "--setup-plan", "test_fixtures.py").stdout
+    assert re.findall(r"SETUP +(\w) (rdb_\w+)", plan) == [("S", "rdb_db"), ("F", "rdb_collection")]
+
+
 @pytest.mark.parametrize(
     "page", ["README.md", "docs/guides/applications.md", "docs/reference/python-client.md"]
 )
