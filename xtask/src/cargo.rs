@@ -3,6 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+/// The flags of `.cargo/config.toml`, without which the simulation is not deterministic.
+const OWN_FLAGS: [&str; 2] = ["--cfg", "tokio_unstable"];
+
+/// The variables that replace those flags, each with the separator of its words.
+const FLAG_VARIABLES: [(&str, &str); 2] = [("RUSTFLAGS", " "), ("CARGO_ENCODED_RUSTFLAGS", "\x1f")];
+
 /// A command at the workspace root, with the environment that it would have in a shell.
 ///
 /// The variables that cargo set for xtask are removed. Build scripts that read them (ring's
@@ -16,7 +22,24 @@ pub(crate) fn command(root: &Path, program: &str) -> Command {
             command.env_remove(&name);
         }
     }
+
+    for (name, separator) in FLAG_VARIABLES {
+        if let Ok(flags) = std::env::var(name) {
+            command.env(name, with_own_flags(&flags, separator));
+        }
+    }
     command
+}
+
+/// Appends our flags to the user's, unless an outer xtask has done so. Other flags would make
+/// cargo compile everything again.
+fn with_own_flags(flags: &str, separator: &str) -> String {
+    let own = OWN_FLAGS.join(separator);
+    match flags {
+        "" => own,
+        _ if flags.contains(&own) => flags.to_owned(),
+        _ => format!("{flags}{separator}{own}"),
+    }
 }
 
 /// Runs a command to its end, and returns whether it succeeded.
@@ -39,4 +62,17 @@ pub(crate) fn fix(root: &Path) -> bool {
     let clippy =
         ["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"];
     run(root, &clippy, &[]) && run(root, &["fmt", "--all"], &[])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_users_flags_are_kept_and_ours_are_added_once() {
+        let added = with_own_flags("-C target-cpu=native", " ");
+        assert_eq!(added, "-C target-cpu=native --cfg tokio_unstable");
+        assert_eq!(with_own_flags(&added, " "), added);
+        assert_eq!(with_own_flags("", "\x1f"), "--cfg\x1ftokio_unstable");
+    }
 }

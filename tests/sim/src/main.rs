@@ -58,7 +58,7 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     if !cfg!(tokio_unstable) {
-        eprintln!("sim: built without --cfg tokio_unstable; unset RUSTFLAGS and rebuild");
+        eprintln!("sim: add `--cfg tokio_unstable` to RUSTFLAGS, or run this with `cargo xtask`");
         return ExitCode::FAILURE;
     }
     if args.list_scenarios {

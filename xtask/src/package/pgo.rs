@@ -28,7 +28,7 @@ pub(super) fn build(root: &Path, target: &Path) -> Result<PathBuf, String> {
     let profile = folder.join("merged.profdata");
     let compile = |flag: &str, path: &Path| {
         let rustflags = json!([format!("{flag}={}", path.display())]);
-        let config = format!("--config=build.rustflags={rustflags}");
+        let config = format!("--config=target.'cfg(all())'.rustflags={rustflags}");
         let target_directory = format!("--target-dir={}", folder.display());
         // With an explicit target, the flag does not apply to build scripts and macros.
         super::build(root, &["--target", &host, &target_directory, &config])
