@@ -20,6 +20,8 @@ cd "$(dirname "$0")"
 . deploy/backups.sh
 # shellcheck source=deploy/restore.sh
 . deploy/restore.sh
+# shellcheck source=deploy/progress.sh
+. deploy/progress.sh
 
 usage() {
     cat <<'TEXT'
@@ -218,6 +220,7 @@ write_variables() {
 
 build() {
     local binaries=$1 context
+    start_build_log
     if [ -n "$binaries" ]; then
         base_images debian:bookworm-slim
         say "using the binaries from $binaries"
@@ -225,32 +228,35 @@ build() {
         # shellcheck disable=SC2064
         trap "rm -rf '$context'" EXIT
         deploy/rootfs.sh "$context" "$binaries/rdb" "$binaries/rdbctl"
-        docker build -q -t "${RDB_IMAGE:-rdb:dev}" -f deploy/Dockerfile.prebuilt "$context" >/dev/null
+        build_step "building the node's image" \
+            docker build -t "${RDB_IMAGE:-rdb:dev}" -f deploy/Dockerfile.prebuilt "$context"
     else
         base_images rust:1.95-slim-bookworm debian:bookworm-slim
         compile
     fi
-    docker build -q -t "${RDB_PROXY_IMAGE:-rdb-proxy:dev}" -f deploy/Dockerfile.haproxy \
-        --build-arg "RDB_IMAGE=${RDB_IMAGE:-rdb:dev}" . >/dev/null
+    build_step "building the proxy's image" \
+        docker build -t "${RDB_PROXY_IMAGE:-rdb-proxy:dev}" -f deploy/Dockerfile.haproxy \
+        --build-arg "RDB_IMAGE=${RDB_IMAGE:-rdb:dev}" .
 }
 
 # Keeps the first build with the current dependencies as an image. Later builds reuse its
 # incremental cache.
 compile() {
-    local build=(docker build -q -f deploy/Dockerfile --build-arg "PROFILE=${RDB_PROFILE:-incremental}")
+    local build=(docker build -f deploy/Dockerfile --build-arg "PROFILE=${RDB_PROFILE:-incremental}")
     local layers cache old
-    say "building the dependencies in a container; the first time takes a few minutes"
-    "${build[@]}" --target dependencies -t rdb-dependencies . >/dev/null
+    say "compiling in a container; the first build is long (see README.md), and later ones reuse it"
+    say "the compiler's output goes to $build_log"
+    build_step "compiling the dependencies" "${build[@]}" --target dependencies -t rdb-dependencies .
     layers=$(docker image inspect --format '{{.RootFS.Layers}}' rdb-dependencies | cksum)
     cache=rdb-cache:${layers%% *}
-    say "building rdb"
     if ! docker image inspect "$cache" >/dev/null 2>&1; then
         for old in $(docker images --format '{{.Tag}}' rdb-cache); do
             docker rmi "rdb-cache:$old" >/dev/null || true
         done
-        "${build[@]}" --target build -t "$cache" . >/dev/null
+        build_step "compiling rdb" "${build[@]}" --target build -t "$cache" .
     fi
-    "${build[@]}" --build-arg "CACHE=$cache" -t "${RDB_IMAGE:-rdb:dev}" . >/dev/null
+    build_step "building the node's image" \
+        "${build[@]}" --build-arg "CACHE=$cache" -t "${RDB_IMAGE:-rdb:dev}" .
 }
 
 # Pulls the base images, or builds them locally if the pull fails.
@@ -258,9 +264,9 @@ base_images() {
     local image
     for image in "$@"; do
         docker image inspect "$image" >/dev/null 2>&1 && continue
-        if ! at_most 300 docker pull -q "$image" >/dev/null 2>&1; then
+        if ! with_progress "pulling $image" at_most 300 docker pull -q "$image"; then
             say "cannot pull $image; building the base images on this machine"
-            deploy/offline/make-base-images.sh "${image%%:*}" >&2
+            build_step "building $image" deploy/offline/make-base-images.sh "${image%%:*}"
         fi
     done
 }

@@ -41,12 +41,21 @@ const PROGRAMS: &str = "bash cat chmod chown cksum cp cut date dirname grep id l
                         openssl perl rm sleep tail touch tr uname";
 
 /// A fake `docker` that records its calls. It has no images, and prints `$INFO` for `docker info`.
-/// A restore chooses the backup `$CHOSEN`, and exits with `$RESTORE_EXIT`.
+/// A restore chooses the backup `$CHOSEN`, and exits with `$RESTORE_EXIT`. If `$SHOWN` is set, a
+/// build compiles a crate until that file names it, and then fails.
 const DOCKER: &str = r#"#!/bin/sh
 echo "$RDB_UID $*" >>"$RDB_HOME/calls"
 case "$*" in
 info*) echo "$INFO" ;;
 "image inspect "[dr]*) exit 1 ;;
+build*)
+    [ -n "$SHOWN" ] || exit 0
+    printf '\033[91m   Compiling raft v1.0.0\n'
+    tries=0
+    until grep -q raft "$SHOWN" || [ $((tries += 1)) -gt 600 ]; do sleep 0.1; done
+    echo "error: no space left" >&2
+    exit 1
+    ;;
 ps*rdbproxy*) echo running ;;
 *"backup verify"*) echo "$CHOSEN" ;;
 *"rdb_replica_0 restore"*) touch "$RDB_HOME/rdb_replica_0/identity"; exit "${RESTORE_EXIT:-0}" ;;
@@ -264,6 +273,20 @@ fn a_program_that_is_missing_is_named() {
             "{stderr}"
         );
     }
+}
+
+#[test]
+fn build_shows_its_progress_in_plain_lines_and_then_its_error() {
+    let machine = Machine::new();
+    let log = machine.0.path().join("stderr");
+    let mut start = machine.start();
+    start.env("SHOWN", &log).stderr(fs::File::create(&log).unwrap());
+    assert!(!start.output().unwrap().status.success());
+
+    let shown = machine.read("stderr");
+    let (progress, error) = shown.split_once("Compiling raft").expect(&shown);
+    assert!(progress.contains("crate 1: raft") && !progress.contains(['\r', '\x1b']), "{shown}");
+    assert!(error.contains("no space left") && error.contains("rdb/build.log"), "{shown}");
 }
 
 /// The container engine rebuilds a layer whenever one of its input files changes.
