@@ -45,11 +45,13 @@ await() {
 }
 
 check() {
-    ((EUID == 0)) || die "it needs root"
-    [[ -e /etc/debian_version ]] || die "it needs Debian's packages"
-    [[ -w /sys/fs/cgroup/memory/cgroup.procs ]] || die "it needs a writable cgroup v1"
-    [[ -d /proc/sys/net/bridge ]] || die "it needs the kernel module br_netfilter"
-    unshare "${namespaces[@]}" true || die "it needs to create namespaces"
+    local needs="NOT TESTED: the Helm chart, because the tests' Kubernetes needs"
+    ((EUID == 0)) || die "$needs root"
+    [[ -e /etc/debian_version ]] || die "$needs Debian's packages"
+    [[ ! -e /sys/fs/cgroup/cgroup.controllers ]] || die "$needs cgroup v1, and this machine has v2"
+    [[ -w /sys/fs/cgroup/memory/cgroup.procs ]] || die "$needs a writable cgroup v1"
+    [[ -d /proc/sys/net/bridge ]] || die "$needs the kernel module br_netfilter"
+    unshare "${namespaces[@]}" true || die "$needs to create namespaces"
 }
 
 # Prints the pid of the namespaces' init process, and fails if the cluster is not running.

@@ -15,6 +15,10 @@ use clap::Parser;
 use oracle::{Limits, Tally, check_history};
 use tests::program;
 
+/// Why a machine may lack a fault.
+const REQUIREMENTS: &str =
+    "this machine lacks root, cgroup v1 or a tool that docs/internals/chaos.md names";
+
 /// Inject faults into five real nodes and check the clients' history.
 #[derive(Debug, Parser)]
 struct Args {
@@ -63,7 +67,9 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if args.only.is_empty() && kinds.len() < Kind::ALL.len() {
-        println!("NOT TESTED: the faults that `chaos --list` omits, which need root or cgroup v1");
+        let omitted = Kind::ALL.iter().filter(|(kind, ..)| !kinds.contains(kind));
+        let omitted = Vec::from_iter(omitted.map(|(kind, ..)| kind.name())).join(", ");
+        println!("NOT TESTED: the faults {omitted}; {REQUIREMENTS}");
     }
     program::run("chaos", run_and_check(&args, &kinds))
 }
@@ -76,7 +82,7 @@ fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
     let known = |name: &String| {
         let kind =
             Kind::named(name).ok_or_else(|| format!("unknown fault `{name}`; see --list"))?;
-        let why = || format!("this machine does not support `{name}`");
+        let why = || format!("NOT TESTED: the fault {name}; {REQUIREMENTS}");
         offered.contains(&kind).then_some(kind).ok_or_else(why)
     };
     only.iter().map(known).collect()

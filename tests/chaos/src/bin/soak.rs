@@ -104,9 +104,17 @@ fn run_suite(args: &Args, name: &str, xtask: &[&str]) -> bool {
     run.arg("xtask").args(xtask).env("RDB_TEST_SEED", new_seed());
     run.current_dir(tests::compose::root()).env_remove(tests::binary::VARIABLE);
     let ended = run_to_end(run, &output).inspect_err(|error| eprintln!("soak: {name}: {error}"));
-    let passed = ended.is_ok_and(|(passed, _)| passed);
+    let (passed, text) = ended.unwrap_or_default();
+    print_untested(name, &text);
     println!("{name}: {}", if passed { "ok" } else { "FAILED" });
     passed
+}
+
+/// Repeats the lines in which a program says what this machine cannot test.
+fn print_untested(name: &str, output: &str) {
+    for line in output.lines().filter(|line| line.contains("NOT TESTED")) {
+        println!("{name}: {}", line.trim());
+    }
 }
 
 /// Prints the totals of the rounds so far.
@@ -168,6 +176,7 @@ impl Totals {
             self.failed += 1;
             println!("FAILED: {name} in round {round}: see {}", output.display());
         }
+        print_untested(name, &text);
         println!("[{round}/{}] {name}, {took} s: {last}", args.rounds);
     }
 }

@@ -29,6 +29,12 @@ impl Deployment {
             .with_variable("RDB_NODES", &NODES.to_string())
             .with_variable("RDB_NODE_MEMORY", memory);
         compose.start_with(&["--auth"]);
+        // An engine that may not use the memory controller drops the limit, and starts anyway.
+        let limit = ["inspect", "--format", "{{.HostConfig.Memory}}", &compose.node(0)];
+        if compose.docker(&limit).trim() == "0" {
+            eprintln!("NOT TESTED: the memory limit, because the engine has no memory cgroup");
+        }
+
         let proxy = format!("https://localhost:{}", compose.port());
         let ca = compose.certificate("ca.crt");
         let token = fs::read_to_string(compose.home().join("rdb/admin.token"));
