@@ -10,6 +10,13 @@ from pathlib import Path
 from commands import ROOT, run
 
 
+def blocks(page, heading):
+    """Returns the shell blocks in a section of an operations page."""
+    text = (ROOT / "docs/operations" / page).read_text()
+    section = text.split(f"# {heading}\n")[1].split("\n##")[0]
+    return re.findall(r"```bash\n(.*?)```", section, re.DOTALL)
+
+
 class Operator:
     """A shell in a folder with the chart and `rdb.yaml`, whose context is a release's namespace."""
 
@@ -27,9 +34,7 @@ class Operator:
 
     def follow(self, page, heading):
         """Runs a section's blocks, and yields the output of each."""
-        text = (ROOT / "docs/operations" / page).read_text()
-        section = text.split(f"# {heading}\n")[1].split("\n##")[0]
-        for block in re.findall(r"```bash\n(.*?)```", section, re.DOTALL):
+        for block in blocks(page, heading):
             output = self.shell(block)
             self.release.log(f"ran a block of `{heading}`")
             yield output

@@ -1,17 +1,13 @@
-"""Upgrades from the chart and the programs of release 0.4.0."""
+"""Upgrades from the chart and the programs of earlier releases."""
 
-import os
 import unittest
-from pathlib import Path
 
 from commands import CommandError, run
+from old_releases import LAST_RELEASE, old_chart, releases
 from pki import Ca
 from release import CHART, IMAGE, TIMEOUT, Release, value_flags
 from subcharts import parent_chart, service_pods
 from writes import CheckedWrites
-
-OLD_CHART = Path(os.environ["OLD_RELEASE"]) / CHART
-VALUES = {"image.tag": "0.4.0", "settings.log.format": "json"}
 
 
 def apply_template(release, chart, values):
@@ -24,20 +20,21 @@ def apply_template(release, chart, values):
     release.log(f"applied {chart}")
 
 
-def releases(release):
-    return {node["release"] for node in release.client().get("/v1/health")["nodes"]}
+class Upgrades:
+    """The tests for every earlier release. A subclass names it in `version`."""
 
+    def old_values(self):
+        return {"image.tag": self.version, "settings.log.format": "json"}
 
-class Releases(unittest.TestCase):
     def test_helm_upgrades_the_chart_and_then_the_image(self):
         with Release("released") as release:
-            release.install(VALUES, OLD_CHART)
+            release.install(self.old_values(), old_chart(self.version))
             with CheckedWrites(release) as writes:
                 release.upgrade({})
-                self.assertEqual(releases(release), {"0.4.0"})
+                self.assertEqual(releases(release), {self.version})
                 release.upgrade({"image.tag": "first"})
                 release.wait_healthy()
-            self.assertNotIn("0.4.0", releases(release))
+            self.assertNotIn(self.version, releases(release))
             self.assertEqual(writes.failed_requests, [])
 
     def test_rendered_manifests_upgrade_both_at_once(self):
@@ -45,18 +42,26 @@ class Releases(unittest.TestCase):
             ca = Ca()
             release.ca = ca.certificate
             release.put_secret("ca", ca.secret())
-            values = VALUES | {"tls.caSecret": "ca"}
-            apply_template(release, OLD_CHART, values)
+            values = self.old_values() | {"tls.caSecret": "ca"}
+            apply_template(release, old_chart(self.version), values)
             with CheckedWrites(release) as writes:
                 apply_template(release, CHART, values | {"image.tag": "first"})
                 release.wait_healthy()
-            self.assertNotIn("0.4.0", releases(release))
+            self.assertNotIn(self.version, releases(release))
             self.assertEqual(writes.failed_requests, [])
+
+
+class FromLastRelease(Upgrades, unittest.TestCase):
+    version = LAST_RELEASE
+
+
+class From040(Upgrades, unittest.TestCase):
+    version = "0.4.0"
 
     def test_two_subcharts_are_separated_once_their_pods_are_labelled(self):
         names = {"orders": "orders", "sessions": "sessions"}
         with Release("siblings") as release:
-            old = parent_chart(names, OLD_CHART, tag="0.4.0", pods=3)
+            old = parent_chart(names, old_chart(self.version), tag=self.version, pods=3)
             release.helm("install", "shop", old, "--wait", TIMEOUT)
             for name in names:
                 release.kubectl("exec", f"{name}-0", "--", "rdbctl", "put", "c", "owner", name)
