@@ -21,11 +21,13 @@ scp() {
 # Installs packages, with their maintainer scripts. A named package comes from the files that
 # `cargo xtask setup` downloaded, unless this machine has it installed.
 apt-get() {
-    local word
+    local word options=(--refuse-downgrade)
     for word; do
         case $word in
-        update | install | -y) ;;
-        ./*.deb) dpkg --install --no-triggers --force-confmiss "$word" ;;
+        update | install | -y | -o) ;;
+        --allow-downgrades) options+=(--force-downgrade) ;;
+        Dpkg::Options::=*) options+=("${word#*=}") ;;
+        ./*.deb) dpkg --install --no-triggers --force-confmiss "${options[@]}" "$word" ;;
         *)
             [[ $(dpkg --status "$word" 2>/dev/null) == *" ok installed"* ]] ||
                 dpkg --install --no-triggers "/run/debs/$word"/*.deb
