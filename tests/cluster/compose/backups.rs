@@ -131,7 +131,7 @@ async fn wait_for_backup(compose: &Compose, rows: usize) {
 }
 
 /// Checks that the saved token reads the rows, and that a request without a token is rejected.
-async fn has_rows(compose: &Compose, keys: &[&str]) {
+pub async fn has_rows(compose: &Compose, keys: &[&str]) {
     for key in keys {
         assert_eq!(send(compose, &Request::get_key("users", key))["value"], key.to_uppercase());
     }
@@ -139,7 +139,8 @@ async fn has_rows(compose: &Compose, keys: &[&str]) {
     assert_eq!(rejected.status, 401, "{rejected:?}");
 }
 
-fn put(compose: &Compose, key: &str) {
+/// Writes the key in upper case as its value.
+pub fn put(compose: &Compose, key: &str) {
     send(compose, &Request::put_key("users", key, &key.to_uppercase()));
 }
 

@@ -1,8 +1,8 @@
 //! Tests the container deployment end to end, including the proxy and the start scripts.
 //!
 //! Most checks share one cluster, because starting one takes longer than they do. Those of backups
-//! destroy their cluster, and have their own. Tests whose names begin with `soak_` run in
-//! `cargo xtask soak` instead of CI.
+//! and upgrades have their own. Tests whose names begin with `soak_` run in `cargo xtask soak`
+//! instead of CI.
 
 #![allow(
     clippy::indexing_slicing,
@@ -24,6 +24,8 @@ mod proxy;
 mod renewal;
 #[cfg(test)]
 mod resizing;
+#[cfg(test)]
+mod upgrades;
 
 /// How many cases a check covers.
 #[cfg(test)]
