@@ -12,6 +12,8 @@ mod shapes;
 mod actions;
 mod admin;
 mod certificates;
+#[path = "../../../server/tests/api/clock.rs"]
+mod clock;
 mod cluster;
 mod coordination;
 mod endpoints;

@@ -1,13 +1,15 @@
 //! Tests that retries fail over, apply a write once, and report its outcome correctly.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{Applied, GroupId, Unavailable};
 use client::Error;
 use client::retry::Policy;
 use fake::Fault;
+use tokio::time::Instant;
 
+use crate::clock::simulate_time;
 use crate::cluster::{Cluster, LossyProxy, builder, canned_server, unused_address};
 
 fn no_leader() -> Fault {
@@ -87,6 +89,7 @@ async fn an_election_is_sat_out() {
 
 #[tokio::test]
 async fn a_call_that_reaches_no_endpoint_is_not_applied() {
+    simulate_time();
     let client = builder(&[unused_address().await, unused_address().await])
         .timeout(Duration::from_millis(300))
         .build()
@@ -112,6 +115,7 @@ async fn one_unknown_attempt_makes_the_whole_call_unknown() {
 
 #[tokio::test]
 async fn a_node_that_hangs_is_left_for_another() {
+    simulate_time();
     let cluster = Cluster::start(2).await;
     let client = cluster.builder().attempt_timeout(Duration::from_millis(200)).build().unwrap();
     cluster.fake.plan([Fault::Held]);

@@ -1,14 +1,16 @@
 //! Tests streams: calls share one connection, and each takes effect once even if it breaks.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{Applied, GroupId, Unavailable};
 use client::Error;
 use client::stream::{Condition, Stream};
 use fake::Fault;
 use futures::future::join_all;
+use tokio::time::Instant;
 
+use crate::clock::simulate_time;
 use crate::cluster::{Cluster, LossyProxy, builder, unused_address};
 
 const BINARY: &[u8] = b"\x00\xff\n";
@@ -113,6 +115,7 @@ async fn temporary_errors_are_retried_and_permanent_ones_reported() {
 
 #[tokio::test]
 async fn without_a_node_nothing_was_applied() {
+    simulate_time();
     let timeout = Duration::from_millis(300);
     let stream = builder(&[unused_address().await, unused_address().await])
         .timeout(timeout)

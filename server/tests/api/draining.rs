@@ -1,13 +1,14 @@
 //! Tests shutdown: open requests finish, and no new ones begin.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fake::Fault;
 use server::Drained;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+use crate::clock::simulate_time;
 use crate::harness::{http1, read_to_close, read_until, start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
@@ -36,6 +37,7 @@ async fn requests_at_hand_are_finished_and_idle_connections_closed() {
 
 #[tokio::test]
 async fn draining_cuts_a_request_that_exceeds_the_drain_time() {
+    simulate_time();
     let node = start_with(|options| options.drain_time = Duration::from_millis(200)).await;
     node.fake.plan([Fault::Held]);
     let mut busy = node.connect().await;

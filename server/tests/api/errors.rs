@@ -1,12 +1,14 @@
 //! Tests that each error has its code, says whether the request was applied, and what to do.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::service::RequestError;
 use api::{GroupId, ShardId, Unavailable};
 use fake::Fault;
 use serde_json::json;
+use tokio::time::Instant;
 
+use crate::clock::simulate_time;
 use crate::harness::{start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
@@ -96,6 +98,7 @@ async fn a_failed_read_changed_nothing() {
 
 #[tokio::test]
 async fn a_call_times_out_if_the_service_does_not_respond() {
+    simulate_time();
     let node = start().await;
     node.fake.plan([Fault::Held, Fault::Held]);
     let started = Instant::now();

@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
+use crate::clock::simulate_time;
 use crate::harness::{Node, start, start_with};
 
 pub(crate) async fn client(node: &Node) -> KvClient<Channel> {
@@ -177,6 +178,7 @@ async fn an_idle_stream_stays_open_on_a_lively_connection() {
 
 #[tokio::test]
 async fn a_message_that_stops_half_way_is_given_up() {
+    simulate_time();
     let body_timeout = Duration::from_millis(200);
     let node = start_with(|options| options.timeouts.body = body_timeout).await;
     // A message of 16 bytes, of which four come.

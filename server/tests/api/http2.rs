@@ -4,13 +4,14 @@
 //! attacker and bystander share one thread, whose allocations are counted.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use allocation_counter::measure;
 use server::Options;
 use server::options::STREAMS_MAX;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+use crate::clock::simulate_time;
 use crate::frames::{
     CONTINUATION, DATA, END_HEADERS, HEADERS, Http2, INITIAL_WINDOW_SIZE, PING, REFUSED_STREAM,
     RST_STREAM, WINDOW_UPDATE, field, frame, head, request, settings,
@@ -33,12 +34,13 @@ const CANCEL: u32 = 8;
 /// `:status: 200` in the static table.
 const OK: u8 = 0x88;
 
-/// Runs an attack on a server with short timeouts, and returns the peak memory.
+/// Runs an attack on a server with short timeouts in simulated time, and returns the peak memory.
 fn attacked(attack: impl AsyncFnOnce(&Node, &Path)) -> u64 {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let taken = measure(|| {
         runtime.block_on(async {
+            simulate_time();
             let (node, _tls) = start_tls_with(folder.path(), short_timeouts).await;
             node.fake.plant("c", b"k", b"value");
             attack(&node, folder.path()).await;
@@ -76,8 +78,7 @@ fn more_resets_than_a_client_has_streams_end_the_connection() {
     let memory = attacked(async |node, folder| {
         let mut http2 = Http2::open(node, folder, &[]).await;
         http2.send(&cancelled(5 * STREAMS_MAX)).await;
-        // Unoptimized, these frames take over a second of CPU time, and the machine may be busy.
-        assert!(http2.closes_within(Duration::from_secs(120)).await);
+        assert!(http2.closes_within(Duration::from_secs(20)).await);
         assert_eq!(node.fake.calls(), 0);
     });
     assert!(memory < STREAMS_MEMORY_MAX, "{memory} bytes");

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use crate::auth::{by, closed, revoke, rules};
+use crate::clock::simulate_time;
 use crate::grpc::client;
 use crate::harness::{Node, read_until, start_with};
 use crate::watch::progress;
@@ -145,6 +146,7 @@ async fn uploads_without_credentials_get_little_memory() {
 
 #[tokio::test]
 async fn an_unread_watch_ends_with_its_token() {
+    simulate_time();
     let node = closed(rules("read", &[""])).await;
     let feed = node.fake.next_watch();
     let row = Row { key: "k".into(), value: vec![b'v'; 1 << 20].into(), ..Row::default() };

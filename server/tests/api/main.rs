@@ -8,6 +8,7 @@
 
 mod activity;
 mod auth;
+mod clock;
 mod cluster;
 mod command;
 mod console;

@@ -1,12 +1,14 @@
 //! Tests slow, silent and numerous peers.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fake::Fault;
+use nix::time::ClockId;
 use server::options::Timeouts;
 use tokio::io::AsyncWriteExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::clock::simulate_time;
 use crate::harness::{Node, http1, read_to_close, read_until, start, start_with};
 
 const PUT: &str = r#"{"action":"put","payload":{"collection":"c","key":"k","value":"v"}}"#;
@@ -35,6 +37,7 @@ async fn short_timeouts() -> Node {
 
 #[tokio::test]
 async fn heads_that_trickle_in_are_cut_off() {
+    simulate_time();
     let node = short_timeouts().await;
     let took = trickle(&node, "POST /command HTTP/1.1\r\nX-Header: aaaaaaaaaaaaaaaaaaaaaaaa").await;
     assert!(took < Duration::from_secs(5), "{took:?}");
@@ -85,6 +88,7 @@ async fn between_requests_a_connection_may_wait_longer_than_within_one() {
 
 #[tokio::test]
 async fn a_connection_on_which_nothing_moves_is_cut() {
+    simulate_time();
     let node = start_with(|options| options.timeouts.stall = Duration::from_millis(300)).await;
     node.fake.plan([Fault::Held]);
     let mut socket = node.connect().await;
@@ -162,6 +166,7 @@ async fn one_peer_may_not_take_all_connections() {
 
 #[tokio::test]
 async fn a_hundred_slow_peers_do_not_slow_the_others() {
+    simulate_time();
     let node = start().await;
     let mut slow = Vec::new();
     for _ in 0..100 {
@@ -169,11 +174,15 @@ async fn a_hundred_slow_peers_do_not_slow_the_others() {
         socket.write_all(b"POST /command HTTP/1.1\r\nContent-Length: 9\r\n\r\n{").await.unwrap();
         slow.push(socket);
     }
+
+    // Simulated time shows a request that waits, and CPU time one that competes with a busy loop.
+    let cpu_time = || Duration::from(ClockId::CLOCK_THREAD_CPUTIME_ID.now().unwrap());
     let mut times = Vec::new();
     for _ in 0..20 {
         let started = Instant::now();
+        let cpu_before = cpu_time();
         assert_eq!(node.post(PUT).await.status, 200);
-        times.push(started.elapsed());
+        times.push(started.elapsed().max(cpu_time() - cpu_before));
     }
     times.sort();
     assert!(times[10] < Duration::from_millis(50), "{times:?}");

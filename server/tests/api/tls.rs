@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 
+use crate::clock::simulate_time;
 use crate::harness::{certify, read_to_close, start_tls};
 
 const GET: &str = r#"{"action":"get","payload":{"collection":"c","key":"k"}}"#;
@@ -77,6 +78,7 @@ async fn plain_http_gets_a_hint_to_use_tls_and_reaches_nothing() {
 
 #[tokio::test]
 async fn a_handshake_that_does_not_come_is_not_waited_for() {
+    simulate_time();
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
     let started = Instant::now();
