@@ -22,6 +22,7 @@ mod names;
 mod release_0_2;
 mod release_0_3;
 mod release_0_4;
+mod release_0_5;
 mod retries;
 mod status;
 mod streams;
