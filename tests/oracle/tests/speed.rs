@@ -1,5 +1,6 @@
 //! Tests that a long history is checked in seconds.
 
+use std::fs;
 use std::time::{Duration, Instant};
 
 use oracle::row::Row;
@@ -12,7 +13,7 @@ use crate::script::history;
 /// checker that has become quadratic.
 const OPS: u64 = if cfg!(debug_assertions) { 50_000 } else { 1_000_000 };
 
-/// A tenth of this is usual, on one core.
+/// The limit on a check's CPU time. A tenth of this is usual.
 const CHECK_MAX: Duration = Duration::from_secs(30);
 
 const LONG: Shape = Shape {
@@ -29,11 +30,27 @@ const LONG: Shape = Shape {
 
 const HOT: Shape = Shape { ops: 2_000, keys: 1, procs: 10, unknown: 3, ..LONG };
 
+/// Returns the CPU time of this thread, which runs the checks, if the system has Linux's `/proc`.
+fn cpu_time() -> Option<Duration> {
+    let stat = fs::read_to_string("/proc/thread-self/stat").ok()?;
+    let (_, after_name) = stat.rsplit_once(')')?;
+
+    // Fields 14 and 15 are the user and system time, in hundredths of a second.
+    let fields = after_name.split_whitespace().skip(11).take(2);
+    let ticks: u64 = fields.map(|field| field.parse::<u64>().ok()).sum::<Option<u64>>()?;
+    Some(Duration::from_millis(10 * ticks))
+}
+
 #[expect(clippy::print_stdout, reason = "prints timings for --nocapture")]
 fn time<T>(what: &str, work: impl FnOnce() -> T) -> T {
     let begin = Instant::now();
+    let cpu_before = cpu_time();
     let done = work();
-    let took = begin.elapsed();
+    let took = match (cpu_before, cpu_time()) {
+        (Some(before), Some(after)) => after - before,
+        _ => begin.elapsed(),
+    };
+
     println!("{what}: {took:?}");
     assert!(took < CHECK_MAX, "{what} took {took:?}");
     done
