@@ -1,8 +1,8 @@
 //! Measures stalls of the machine's disk and CPUs.
 //!
 //! All nodes share one disk with everything else on the machine, and a sync can take seconds while
-//! other processes write. A test with a time limit therefore probes the disk, and extends the limit
-//! by the stalls. A probe that is not scheduled in time also counts as a stall.
+//! other processes write. A test that allows no election therefore probes the disk, and excuses one
+//! after a stall. A probe that is not scheduled in time also counts as a stall.
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -21,7 +21,7 @@ const STALL_MIN: Duration = Duration::from_millis(100);
 /// Syncs a file of its own again and again until it is dropped.
 #[derive(Debug)]
 pub struct DiskProbe {
-    stalls: Arc<Mutex<Vec<(Instant, Duration)>>>,
+    stalls: Arc<Mutex<Vec<Duration>>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -43,24 +43,18 @@ impl DiskProbe {
                 thread::sleep(PROBE_INTERVAL);
                 let took = start.elapsed().saturating_sub(PROBE_INTERVAL);
                 if took >= STALL_MIN {
-                    let recorded: &Mutex<Vec<(Instant, Duration)>> = &recorded;
-                    recorded.lock().unwrap_or_else(PoisonError::into_inner).push((start, took));
+                    let recorded: &Mutex<Vec<Duration>> = &recorded;
+                    recorded.lock().unwrap_or_else(PoisonError::into_inner).push(took);
                 }
             }
         });
         Self { stalls, stop, thread: Some(thread) }
     }
 
-    /// The total duration of the stalls since `start`.
-    pub fn stalled_since(&self, start: Instant) -> Duration {
-        let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
-        stalls.iter().filter(|(at, took)| *at + *took >= start).map(|(_, took)| *took).sum()
-    }
-
     /// The duration of the longest stall so far.
     pub fn longest_stall(&self) -> Duration {
         let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
-        stalls.iter().map(|(_, took)| *took).max().unwrap_or_default()
+        stalls.iter().copied().max().unwrap_or_default()
     }
 }
 

@@ -22,6 +22,7 @@
 //! * [`damage`] changes bits of a node's files.
 //! * [`disk`] and [`halt`] detect stalls of the machine; [`connections`] reads TCP state from the
 //!   kernel.
+//! * [`clock`] measures durations without those stalls.
 //! * [`program`] runs a test program, and cleans up when it is interrupted.
 //! * [`legacy`] runs the command lines of the manuals of dkv and Ravel.
 //! * [`readme`] runs what the README tells its readers to paste, [`shell`] any other line.
@@ -44,6 +45,7 @@ pub mod binary;
 pub mod bulk;
 pub mod ca;
 pub mod client;
+pub mod clock;
 pub mod cluster;
 pub mod command;
 pub mod compose;

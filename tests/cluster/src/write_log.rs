@@ -177,8 +177,13 @@ impl WriteLog {
         self.state().acknowledgements.len()
     }
 
-    /// The longest time after `from` in which nothing was acknowledged, by group.
-    pub fn longest_gaps(&self, from: Instant) -> BTreeMap<u32, Duration> {
+    /// The longest time after `from` in which nothing was acknowledged, by group. `between`
+    /// measures the time from one instant to a later one.
+    pub fn longest_gaps(
+        &self,
+        from: Instant,
+        between: impl Fn(Instant, Instant) -> Duration,
+    ) -> BTreeMap<u32, Duration> {
         let mut last: BTreeMap<u32, Instant> = BTreeMap::new();
         let mut gaps: BTreeMap<u32, Duration> = BTreeMap::new();
         let mut acknowledgements = self.state().acknowledgements.clone();
@@ -186,7 +191,7 @@ impl WriteLog {
         for Acknowledgement { at, group } in acknowledgements {
             let before = last.insert(group, at).unwrap_or(from).max(from);
             let gap = gaps.entry(group).or_default();
-            *gap = (*gap).max(at.saturating_duration_since(before));
+            *gap = (*gap).max(between(before, at));
         }
         gaps
     }
@@ -353,7 +358,7 @@ mod tests {
             Acknowledgement { at: at(350), group: 1 },
             Acknowledgement { at: at(310), group: 2 },
         ];
-        let gaps = write_log.longest_gaps(at(100));
+        let gaps = write_log.longest_gaps(at(100), |from, to| to.saturating_duration_since(from));
         assert_eq!(gaps[&1], Duration::from_millis(200));
         assert_eq!(gaps[&2], Duration::from_millis(210));
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tests::disk::DiskProbe;
+use tests::clock::ProbeClock;
 use tests::scrape::scrape;
 use tests::workload::{Size, Workload};
 use tests::{Cluster, Command, NODES, Options};
@@ -10,7 +10,7 @@ use tests::{Cluster, Command, NODES, Options};
 const READY_MAX: Duration = Duration::from_secs(60);
 const PROGRESS_MAX: Duration = Duration::from_secs(60);
 /// The longest write gap if the first ballot decides the election: at most 1.6 s until a follower
-/// campaigns, plus a margin for a busy machine.
+/// campaigns, plus a margin. Gaps are measured on a [`ProbeClock`].
 const GAP_MAX: Duration = Duration::from_millis(2500);
 /// The longest write gap if the first ballot fails. That can happen in any election, but is rare.
 const SECOND_BALLOT_GAP_MAX: Duration = Duration::from_secs(5);
@@ -62,7 +62,7 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
     let size = Size { writers: 64, put_writers: 0, readers: 0, keys: 64 };
     let load = Workload::start(cluster.clients(), "failover", size);
     load.wait_acknowledged(1000, PROGRESS_MAX).await;
-    let disk = DiskProbe::start(cluster.root());
+    let clock = ProbeClock::start(&cluster).await;
     let mut second_ballots = 0;
     for gid in [1, 2, 0, 1, 2] {
         let leader = cluster.leader(gid).await;
@@ -71,13 +71,10 @@ async fn writes_flow_again_soon_after_a_leader_is_killed_under_64_writers() {
         load.wait_acknowledged(500, PROGRESS_MAX).await;
         cluster.wait_settled().await;
         load.wait_acknowledged(500, PROGRESS_MAX).await;
-        let gaps = load.write_log().longest_gaps(killed);
-        let stalled = disk.stalled_since(killed);
-        eprintln!("leader of group {gid} killed: longest gap by group {gaps:?}, disk {stalled:?}");
-        // All five nodes share one disk, so its stalls are not counted against them.
-        let worst = SECOND_BALLOT_GAP_MAX + stalled;
-        assert!(gaps.values().all(|gap| *gap <= worst), "{gaps:?}, disk {stalled:?}");
-        second_ballots += gaps.values().filter(|gap| **gap > GAP_MAX + stalled).count();
+        let gaps = load.write_log().longest_gaps(killed, |from, to| clock.between(from, to));
+        eprintln!("leader of group {gid} killed: longest gap by group {gaps:?}");
+        assert!(gaps.values().all(|gap| *gap <= SECOND_BALLOT_GAP_MAX), "{gaps:?}");
+        second_ballots += gaps.values().filter(|gap| **gap > GAP_MAX).count();
         leader.start_ready(READY_MAX).await;
         cluster.wait_caught_up(READY_MAX).await;
     }
@@ -115,7 +112,7 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
     let cluster = Cluster::start().await;
     let load = Workload::start(cluster.clients(), "rolling", BUSY);
     load.wait_acknowledged(100, PROGRESS_MAX).await;
-    let disk = DiskProbe::start(cluster.root());
+    let clock = ProbeClock::start(&cluster).await;
     let start = Instant::now();
     for node in &cluster.nodes {
         let took = node.terminate();
@@ -128,12 +125,12 @@ async fn a_rolling_restart_loses_nothing_and_stops_cleanly() {
         cluster.wait_caught_up(READY_MAX).await;
         eprintln!("{}: stopped in {took:?}, back in {back:?}", node.name);
     }
-    let gaps = load.write_log().longest_gaps(start);
+    let gaps = load.write_log().longest_gaps(start, |from, to| clock.between(from, to));
     eprintln!("rolling restart: longest gap by group {gaps:?}");
     let write_log = load.finish().await;
     write_log.verify(&cluster.clients()).await;
     // The bound allows for other clusters on this machine. A leadership transfer is far faster.
-    let worst = 2 * GAP_MAX + disk.longest_stall();
+    let worst = 2 * GAP_MAX;
     assert!(gaps.values().all(|gap| *gap <= worst), "{gaps:?} exceeds {worst:?}");
 }
 

@@ -5,14 +5,15 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tests::clock::ProbeClock;
 use tests::deadline::until;
 use tests::dialect::{
     bad_requests, catalogue, conditions, ranges, rows_by_key, searches, sets_of_values, triple_of,
 };
-use tests::response::Triple;
+use tests::response::{Response, Triple};
 use tests::{Client, Cluster, Command, Effect, Node, Options};
 
-/// Longer than a node's request timeout, but shorter than two of them.
+/// Longer than a node's request timeout, but shorter than two of them, on a [`ProbeClock`].
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
 const READY_MAX: Duration = Duration::from_secs(60);
 
@@ -149,9 +150,10 @@ async fn without_a_quorum_everything_but_stale_reads_is_rejected_in_time() {
     cluster.wait_caught_up(READY_MAX).await;
     let voters = cluster.voters(put.group().unwrap()).await;
     let majority = &voters[voters.len() / 2..];
+    let clock = ProbeClock::start(&cluster).await;
     majority.iter().for_each(|node| node.kill());
     for node in cluster.running() {
-        rejected_without_quorum(&node.client).await;
+        rejected_without_quorum(&node.client, &clock).await;
         let stale = node.client.ok(&Command::get_key("test", "k").stale()).await;
         assert_eq!(stale.triple(), Triple::new("test", "k", "before"));
     }
@@ -160,13 +162,22 @@ async fn without_a_quorum_everything_but_stale_reads_is_rejected_in_time() {
     voters[0].client.ok(&Command::put_key("test", "k", "after")).await;
 }
 
-async fn rejected_without_quorum(client: &Client) {
+/// Sends a command, and checks that the node responds after at most one request timeout.
+async fn timely_response(client: &Client, command: &Command, clock: &ProbeClock) -> Response {
+    let sent = Instant::now();
+    let response = client.send_within(command, READY_MAX).await.unwrap();
+    let took = clock.since(sent);
+    assert!(took < RESPONSE_MAX, "{command:?} took {took:?}");
+    response
+}
+
+async fn rejected_without_quorum(client: &Client, clock: &ProbeClock) {
     // At first, a leader that has not noticed the loss of its quorum may still propose a write.
+    let put = Command::put_key("test", "k", "without quorum");
     let mut rejected = false;
     let start = Instant::now();
-    while !rejected && start.elapsed() < 3 * RESPONSE_MAX {
-        let response = client.response_to(&Command::put_key("test", "k", "without quorum")).await;
-        assert!(response.took < RESPONSE_MAX, "{:?}", response.took);
+    while !rejected && clock.since(start) < 3 * RESPONSE_MAX {
+        let response = timely_response(client, &put, clock).await;
         match response.effect() {
             Effect::None => {
                 assert_eq!(response.status, 503, "{}", response.text());
@@ -178,7 +189,6 @@ async fn rejected_without_quorum(client: &Client) {
         }
     }
     assert!(rejected, "a leader without quorum goes on proposing");
-    let read = client.response_to(&Command::get_key("test", "k")).await;
+    let read = timely_response(client, &Command::get_key("test", "k"), clock).await;
     assert!(matches!(read.status, 503 | 504), "{}: {}", read.status, read.text());
-    assert!(read.took < RESPONSE_MAX, "{:?}", read.took);
 }

@@ -1,7 +1,8 @@
 //! Tests that clients that disconnect leave no partial writes, descriptors or threads behind.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use tests::clock::ProbeClock;
 use tests::deadline::until;
 use tests::raw::{Raw, request};
 use tests::workload::{Size, Workload};
@@ -58,8 +59,12 @@ async fn disconnected_clients_leave_no_stuck_request_or_partial_write() {
     for (node, before) in cluster.nodes.iter().zip(before) {
         is_clean(node, &before).await;
     }
+
+    let clock = ProbeClock::start(&cluster).await;
     until("a fast write", CLEAN_MAX, async || {
-        let took = cluster.node(0).client.ok(&Command::put("polite", "last")).await.took;
+        let sent = Instant::now();
+        cluster.node(0).client.ok(&Command::put("polite", "last")).await;
+        let took = clock.since(sent);
         if took < Duration::from_secs(1) { Ok(()) } else { Err(format!("{took:?}")) }
     })
     .await;

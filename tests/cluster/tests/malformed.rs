@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::limits::KEY_BYTES_MAX;
+use tests::clock::ProbeClock;
 use tests::deadline::until;
-use tests::disk::DiskProbe;
 use tests::raw::{Raw, ReadError, request, tcp};
 use tests::{Client, Cluster, Command, Effect, Node, Options, process};
 use tokio::io::AsyncWriteExt;
 
-/// Bounds on the median and the maximum latency, on two cores that run ten nodes and their clients.
+/// Bounds on the median and the maximum latency, on a [`ProbeClock`].
 const FAST_MEDIAN: Duration = Duration::from_millis(250);
 const FAST_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_MAX: Duration = Duration::from_secs(8);
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Longer than a node waits for a head or a body.
+/// Longer than a node waits for a head or a body, on the same clock.
 const CUT_MAX: Duration = Duration::from_secs(60);
 const MEGABYTE: u64 = 1 << 20;
 
@@ -28,25 +28,28 @@ async fn committed(cluster: &Cluster) -> u64 {
 
 /// Writes through every node until a round is fast. No write may fail.
 async fn is_writable(cluster: &Cluster, value: &str) {
+    let clock = ProbeClock::start(cluster).await;
     until("fast writes", WAIT_MAX, async || {
         let mut latencies = Vec::new();
         for node in &cluster.nodes {
-            latencies.push(node.client.ok(&Command::put("well", value)).await.took);
+            let sent = Instant::now();
+            node.client.ok(&Command::put("well", value)).await;
+            latencies.push(clock.since(sent));
         }
-        check_fast(latencies, Duration::ZERO)
+        check_fast(latencies)
     })
     .await;
 }
 
-/// Checks the median and the maximum. The maximum may include a `stall` of the machine.
-fn check_fast(mut latencies: Vec<Duration>, stall: Duration) -> Result<(), String> {
+/// Checks the median and the maximum.
+fn check_fast(mut latencies: Vec<Duration>) -> Result<(), String> {
     latencies.sort();
     let median = latencies[latencies.len() / 2];
     let longest = latencies[latencies.len() - 1];
-    if median <= FAST_MEDIAN && longest <= FAST_MAX + stall {
+    if median <= FAST_MEDIAN && longest <= FAST_MAX {
         return Ok(());
     }
-    Err(format!("the median is {median:?}, and the maximum {longest:?} with a stall of {stall:?}"))
+    Err(format!("the median is {median:?}, and the maximum {longest:?}"))
 }
 
 /// Waits until every node accepts a write. A resumed node may first have to find the new leader.
@@ -127,20 +130,22 @@ async fn malformed_requests_are_rejected_fast_and_reach_no_log() {
     cluster.wait_caught_up(WAIT_MAX).await;
     let before = committed(&cluster).await;
     let bodies = nonsense();
-    let disk = DiskProbe::start(cluster.root());
+    let clock = ProbeClock::start(&cluster).await;
     let mut latencies = Vec::new();
     for node in &cluster.nodes {
         for body in &bodies {
+            let start = Instant::now();
             let response = node.client.request("POST", "/command", body.clone()).await.unwrap();
+            latencies.push(clock.since(start));
+
             let shown = String::from_utf8_lossy(body).chars().take(80).collect::<String>();
             assert_eq!(response.status, 400, "{shown}: {}", response.text());
             assert_eq!(response.effect(), Effect::None, "{shown}");
             assert!(response.body.len() < 1000, "{shown}: {}", response.text());
-            latencies.push(response.took);
         }
     }
     let sent = latencies.len() as u64;
-    check_fast(latencies, disk.longest_stall()).unwrap();
+    check_fast(latencies).unwrap();
     let after = committed(&cluster).await;
     assert!(after - before < sent / 4, "{sent} rejected requests, {} new entries", after - before);
     let poison = Command::drop_collection("collection");
@@ -249,11 +254,13 @@ async fn slow_and_abandoned_connections_are_closed_without_affecting_others() {
         raw.send(sent).await.unwrap();
         half.push(raw);
     }
-    let disk = DiskProbe::start(cluster.root());
+    let clock = ProbeClock::start(&cluster).await;
     let healthy = node.client_http1.clone();
     let (start, mut latencies) = (Instant::now(), Vec::new());
     loop {
-        latencies.push(healthy.ok(&Command::put("well", "meanwhile")).await.took);
+        let sent = Instant::now();
+        healthy.ok(&Command::put("well", "meanwhile")).await;
+        latencies.push(clock.since(sent));
         // One byte more now and then must not keep a head alive.
         for raw in &mut half {
             let _cut = raw.send(b"a").await;
@@ -262,11 +269,11 @@ async fn slow_and_abandoned_connections_are_closed_without_affecting_others() {
         if open < before + 30 {
             break;
         }
-        assert!(start.elapsed() < CUT_MAX, "{open} are open, {before} were");
+        assert!(clock.since(start) < CUT_MAX, "{open} are open, {before} were");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let cut = start.elapsed();
-    check_fast(latencies, disk.longest_stall()).unwrap();
+    check_fast(latencies).unwrap();
     eprintln!("300 bad connections were gone after {cut:?}");
     drop((plain, half));
     is_writable(&cluster, "after").await;

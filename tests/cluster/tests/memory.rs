@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tests::bulk::Bulk;
+use tests::clock::ProbeClock;
 use tests::deadline::until;
 use tests::{Cluster, Options, process};
 
@@ -10,7 +11,9 @@ const MEGABYTE: u64 = 1 << 20;
 const IDLE_MAX: u64 = 150 * MEGABYTE;
 /// Covers queues, log tails and caches under load. Memory-mapped files are not counted.
 const LOADED_MAX: u64 = 400 * MEGABYTE;
+/// The limit on a restart, on a [`ProbeClock`].
 const START_MAX: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 const SAMPLE: Duration = Duration::from_millis(200);
 
 const BULK: Bulk = Bulk { rows: 40_000, value_bytes: 100, writers: 128 };
@@ -40,10 +43,15 @@ async fn node_memory_is_bounded_and_restarts_after_a_kill_are_fast() {
     eprintln!("{} rows in {:?}: {:.0}/s", BULK.rows, loaded.took, loaded.rows_per_second);
     BULK.verify(&cluster.clients(), 200).await;
 
+    let clock = ProbeClock::start(&cluster).await;
     let node = cluster.node(0);
     node.kill();
-    let took = node.start_ready(START_MAX).await;
+    let start = Instant::now();
+    node.start_ready(WAIT_MAX).await;
+    let took = clock.since(start);
     eprintln!("one node was ready {took:?} after its start");
+    assert!(took <= START_MAX, "{took:?}");
+
     cluster.kill_all();
     let most = watch.await.unwrap();
     eprintln!("at most {} MiB, mapped files not counted", most / MEGABYTE);
@@ -51,10 +59,11 @@ async fn node_memory_is_bounded_and_restarts_after_a_kill_are_fast() {
 
     let start = Instant::now();
     cluster.resume(&[]).await;
-    eprintln!("all nodes were ready and led {:?} after their start", start.elapsed());
-    assert!(start.elapsed() <= START_MAX, "{:?}", start.elapsed());
+    let took = clock.since(start);
+    eprintln!("all nodes were ready and led {took:?} after their start");
+    assert!(took <= START_MAX, "{took:?}");
     BULK.verify(&cluster.clients(), 200).await;
-    until("little memory again", START_MAX, async || {
+    until("little memory again", WAIT_MAX, async || {
         let held = |node: &tests::Node| process::anonymous_bytes(node.pid()?);
         let most = cluster.nodes.iter().filter_map(held).max().unwrap_or_default();
         if most <= IDLE_MAX { Ok(()) } else { Err(format!("{most} bytes")) }

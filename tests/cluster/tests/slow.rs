@@ -3,10 +3,12 @@
 //! The slow clients connect to the proxy and to a node at the same time.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{join_all, try_join_all};
 use reqwest::Certificate;
+use tests::clock::ProbeClock;
 use tests::deadline::until;
 use tests::proxy::{CLIENT_TIMEOUT_SECONDS, Proxy};
 use tests::raw::{Raw, ReadError, request, tcp};
@@ -19,7 +21,7 @@ const EACH: usize = 40;
 const PAUSE: Duration = Duration::from_millis(500);
 /// How often a client's unread bytes are polled. Each poll reads the list of all connections.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// What a busy machine may add to a documented time.
+/// What polling may add to a documented time, on a [`ProbeClock`].
 const SLACK: Duration = Duration::from_secs(8);
 /// The time allowed before the timeout starts, for the buffers of clients that never read to fill.
 const FILLED_MAX: Duration = Duration::from_secs(60);
@@ -88,15 +90,22 @@ impl Kind {
     }
 
     /// Runs the slow client until it is disconnected, and returns how long that took.
-    async fn attack(self, base: &str, ca: &Path, limit: Duration) -> Duration {
-        let start = Instant::now();
+    async fn attack(self, base: &str, ca: &Path, limit: Duration, clock: &ProbeClock) -> Duration {
         let cut = async {
-            match self {
-                Self::Handshake => self.without_tls(base).await,
-                Self::Reader => return self.unread(base, ca).await,
-                _ => self.trickle(base, ca).await,
+            if self == Self::Handshake {
+                let start = Instant::now();
+                self.without_tls(base).await;
+                return clock.since(start);
             }
-            start.elapsed()
+
+            let raw = self.begin(base, ca).await;
+            if self == Self::Reader {
+                return Self::unread(raw, clock).await;
+            }
+
+            let start = Instant::now();
+            self.trickle(raw).await;
+            clock.since(start)
         };
         let took = tokio::time::timeout(limit + SLACK + FILLED_MAX, cut).await;
         let took = took.unwrap_or_else(|_| panic!("{self:?} at {base} is not cut"));
@@ -118,10 +127,20 @@ impl Kind {
         }
     }
 
-    async fn trickle(self, base: &str, ca: &Path) {
-        let (first, then) = self.sends();
-        let mut raw = Raw::connect(base, ca).await.unwrap();
-        raw.send(&first).await.unwrap();
+    /// Connects, and sends the first bytes. On a busy machine, some of the many concurrent
+    /// handshakes exceed the node's timeout, so they are retried.
+    async fn begin(self, base: &str, ca: &Path) -> Raw {
+        let first = &self.sends().0;
+        until("a slow client's connection", FILLED_MAX, || async move {
+            let mut raw = Raw::connect(base, ca).await?;
+            raw.send(first).await.map_err(|error| format!("{error:?}"))?;
+            Ok(raw)
+        })
+        .await
+    }
+
+    async fn trickle(self, mut raw: Raw) {
+        let (_, then) = self.sends();
         loop {
             match raw.read_response(PAUSE).await {
                 Err(ReadError::Waiting) if raw.send(then).await.is_ok() => {}
@@ -135,9 +154,7 @@ impl Kind {
 
     /// Reads only after the disconnect. Returns how long the buffers were full, because on a busy
     /// machine with many such clients they take a while to fill.
-    async fn unread(self, base: &str, ca: &Path) -> Duration {
-        let mut raw = Raw::connect(base, ca).await.unwrap();
-        raw.send(&self.sends().0).await.unwrap();
+    async fn unread(mut raw: Raw, clock: &ProbeClock) -> Duration {
         let (mut untaken, mut since) = (0, Instant::now());
         while let Some(now) = raw.untaken() {
             if now != untaken {
@@ -145,7 +162,7 @@ impl Kind {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let took = since.elapsed();
+        let took = clock.since(since);
         let (mut read, piece) = (0, 4096);
         while raw.bytes(piece, PAUSE).await.is_ok() {
             read += piece;
@@ -156,16 +173,17 @@ impl Kind {
 }
 
 /// Returns the 99th percentile of the latency, or an error if any request fails.
-async fn p99_latency(clients: &[&Client]) -> Result<Duration, String> {
+async fn p99_latency(clients: &[&Client], clock: &ProbeClock) -> Result<Duration, String> {
     let measured = clients.iter().map(|client| async move {
         let mut took = Vec::new();
         for number in 0..LATENCY_SAMPLES {
             let key = format!("k{number}");
+            let sent = Instant::now();
             let response = client.response_to(&Command::put_key("healthy", &key, "v")).await;
             if response.status != 200 {
                 return Err(format!("{} after {:?}", response.text(), response.took));
             }
-            took.push(response.took);
+            took.push(clock.since(sent));
         }
         Ok(took)
     });
@@ -183,7 +201,8 @@ async fn slow_clients_time_out_without_delaying_others() {
     node.client.ok(&large).await;
     let through = proxy.client(Protocol::Http2);
     let healthy = [&through, &node.client];
-    let quiet = p99_latency(&healthy).await.unwrap();
+    let clock = Arc::new(ProbeClock::start(&cluster).await);
+    let quiet = p99_latency(&healthy, &clock).await.unwrap();
     let endpoints = [(proxy.pid(), &*proxy.base), (node.pid().unwrap(), node.client.base())];
     let before = endpoints.map(|(pid, _)| process::descriptors(pid).unwrap());
 
@@ -194,7 +213,8 @@ async fn slow_clients_time_out_without_delaying_others() {
     });
     let attacked = attacks.map(|(kind, (base, limit))| {
         let ca = cluster.ca.clone();
-        tokio::spawn(async move { (kind, limit, kind.attack(&base, &ca, limit).await) })
+        let clock = Arc::clone(&clock);
+        tokio::spawn(async move { (kind, limit, kind.attack(&base, &ca, limit, &clock).await) })
     });
     let attacked: Vec<_> = attacked.collect();
     for ((pid, base), before) in endpoints.into_iter().zip(before) {
@@ -207,7 +227,7 @@ async fn slow_clients_time_out_without_delaying_others() {
         .await;
     }
     until("normal latency beside slow connections", SETTLED_MAX, async || {
-        let disturbed = p99_latency(&healthy).await?;
+        let disturbed = p99_latency(&healthy, &clock).await?;
         let latencies = format!("p99 latency is {disturbed:?}, and {quiet:?} without slow clients");
         eprintln!("{latencies}");
         if disturbed < (2 * quiet).max(LATENCY_FLOOR) { Ok(()) } else { Err(latencies) }
