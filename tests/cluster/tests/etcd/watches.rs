@@ -1,7 +1,5 @@
 //! Tests what ends one of etcd's watches, what does not, and what one costs.
 
-use std::time::Duration;
-
 use api::limits::WATCH_STALL_TIMEOUT;
 use serde_json::json;
 use tests::scrape::Page;
@@ -9,7 +7,7 @@ use tests::{Cluster, Options};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::link::{Link, Protocol};
-use super::{b64, number};
+use super::{WAIT_MAX, b64, number};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_continues_after_its_node_was_paused_during_a_compaction() {
@@ -49,11 +47,11 @@ async fn a_watch_gets_progress_at_the_configured_interval_until_its_deadline() {
     let mut watch = link.open("Watch", &create, &[]).await;
     assert_eq!(watch.next().await["created"], true);
     let progress = async {
-        for _ in 0..5 {
+        for _ in 0..25 {
             assert!(watch.next().await["header"].is_object());
         }
     };
-    timeout(Duration::from_secs(20), progress).await.expect("the default interval takes 25 s");
+    timeout(WAIT_MAX, progress).await.expect("the default interval takes over two minutes");
 
     let mut watch = link.open("Watch", &json!({}), &[("grpc-timeout", "2S")]).await;
     assert_eq!(watch.next().await["code"], tonic::Code::DeadlineExceeded as i32);
