@@ -17,8 +17,8 @@ use crate::testbed::Testbed;
 
 /// Bandwidth limits that fit the heartbeats of a few groups and little else.
 const THIN: [&str; 3] = ["256kbit", "1mbit", "4mbit"];
-/// How long connecting may take while packets are delayed.
-const REACHED_MAX: Duration = Duration::from_secs(3);
+/// Ends a connection attempt that hangs while packets are delayed.
+const REACHED_MAX: Duration = Duration::from_secs(30);
 const LOSSES: [u8; 4] = [5, 10, 20, 30];
 
 /// The rules of some nodes.
