@@ -5,12 +5,14 @@
 //! * [`table`] aligns columns, and [`terminal`] escapes control characters.
 //! * [`exit`] has the exit codes.
 //! * [`progress`] reports the progress of a long operation.
+//! * [`optimization`] says when a build is slow.
 //!
 //! Only [`backup`] does I/O. Each program checks its own bounds and has its own error messages.
 
 pub mod backup;
 pub mod duration;
 pub mod exit;
+pub mod optimization;
 pub mod progress;
 pub mod size;
 pub mod table;

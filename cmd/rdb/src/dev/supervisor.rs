@@ -242,6 +242,9 @@ impl Supervisor {
         output::data(format_args!("\n{}", report::commands(&self.plan.root, &report)));
         output::data(format_args!("\n{}", report::console(&report)));
         etcd::announce(&self.plan, &report);
+        if cli::optimization::IS_OFF {
+            output::data(format_args!("\n{}", cli::optimization::note("rdb")));
+        }
         output::data("\nPress Ctrl-C to stop the cluster. Its data is kept for the next run.");
         report::write(&self.plan.root, &report)
     }
