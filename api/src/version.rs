@@ -1,11 +1,17 @@
 //! Cluster versions, which make rolling upgrades safe.
 //!
 //! A replica stops at a log entry that it cannot decode, so no node may write a new format until
-//! all nodes can read it. The meta group stores the cluster version, and raises it once every node
-//! has reported a build that supports the next one. From then on, older builds cannot join.
+//! all nodes can read it. The meta group stores the cluster version, and raises it only if every
+//! node has reported a build that supports the next one. From then on, older builds cannot join.
 //!
 //! Each feature names the version that it requires, and waits for that version only. Release 0.1.0
-//! supports version 0, and releases 0.2.0, 0.3.0 and 0.4.0 support versions 3, 4 and 5.
+//! supports version 0, and releases 0.2.0 to 0.5.0 support versions 3 to 6.
+//!
+//! # Invariants
+//!
+//! * UPGRADE-1: While the cluster version is [`RISES_AT_ONCE_MAX`], the [`PREVIOUS_RELEASE`] can
+//!   read every file, backup and peer message that this build writes. New data stays correct if
+//!   that release runs in between, and does not update it.
 
 /// Adding, draining and removing nodes, and moving replicas.
 pub const NODE_CHANGES: u32 = 1;
@@ -90,3 +96,10 @@ pub const NUMBER_AND_PUSH: u32 = 6;
 
 /// The highest version that this build supports.
 pub const LATEST: u32 = 6;
+
+/// The release to which a cluster can go back until its upgrade is finished.
+pub const PREVIOUS_RELEASE: &str = "0.5.0";
+
+/// The highest version that the [`PREVIOUS_RELEASE`] supports. Up to here, the version rises as
+/// soon as all nodes support it. Above, it waits until the upgrade is finished.
+pub const RISES_AT_ONCE_MAX: u32 = 6;

@@ -22,10 +22,10 @@
 #[doc(hidden)]
 pub use api::cluster::Order;
 pub use api::cluster::{
-    Action, AdminOp, AdminRequest, AdminResponse, FullOverview, Group, GroupState, Handover, Map,
-    MapGroup, Moves, Node, NodeState, Overview, PlacementChange, PlacementSettings,
-    PlacementStatus, Plan, Progress, Removed, Replica, Role, Setting, Settings, Stage, Step,
-    Transfer, Warning, WarningCode, freshness,
+    Action, AdminOp, AdminRequest, AdminResponse, FinishedUpgrade, FullOverview, Group, GroupState,
+    Handover, Map, MapGroup, Moves, Node, NodeState, OpenUpgrade, Overview, PlacementChange,
+    PlacementSettings, PlacementStatus, Plan, Progress, Removed, Replica, Role, Setting, Settings,
+    Stage, Step, Transfer, Warning, WarningCode, freshness,
 };
 pub use api::reshard::Size;
 pub use api::shard::BadShards;
@@ -128,6 +128,23 @@ impl Client {
         })
         .await
         .map_err(explain_older_release)
+    }
+
+    /// Raises the cluster version now, which enables the features of the nodes' release.
+    ///
+    /// Afterwards, no node can go back to the previous release. The call is safe to repeat. With
+    /// `dry_run`, the cluster only checks that it could raise the version.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `upgrade_pending` while a node runs an older
+    /// release or does not respond.
+    pub async fn finish_upgrade(&self, dry_run: bool) -> Result<FinishedUpgrade, Error> {
+        self.manage(RestRequest {
+            query: if dry_run { &[("dry_run", "true")] } else { &[] },
+            ..RestRequest::new("finish upgrade", Method::POST, &["cluster", "finish-upgrade"])
+        })
+        .await
     }
 
     /// Returns a version of the shard map, which assigns each shard to a group.

@@ -13,6 +13,7 @@
 //! * `reconciler` applies the meta group's decisions about shards and collections in each group.
 //! * `maintenance` expires rows and leases, and trims history.
 //! * `bootstrap` writes a new cluster's first state.
+//! * `upgrade` raises the cluster version, once an upgrade no longer needs its way back.
 //! * `backup` copies the whole cluster as of one instant, also on a schedule, and restores a copy.
 //! * `auth` keeps this node's copy of the roles and tokens fresh.
 //!
@@ -33,6 +34,7 @@ mod reports;
 mod service;
 mod sharding;
 mod tasks;
+mod upgrade;
 mod watch;
 
 use std::sync::{Arc, OnceLock, Weak};
@@ -47,6 +49,7 @@ use crate::backup::spool::Spools;
 use crate::coordination::count::RecentCounts;
 use crate::coordination::renewals::Renewals;
 use crate::maintenance::MaintenanceWarnings;
+use crate::upgrade::UpgradeWait;
 use crate::watch::Feeds;
 
 pub use crate::backup::schedule::periods::Periods;
@@ -64,6 +67,7 @@ pub struct Control {
     counts: RecentCounts,
     renewals: Renewals,
     maintenance_warnings: MaintenanceWarnings,
+    upgrade_wait: UpgradeWait,
     reporter: Arc<OnceLock<Reporter>>,
     this: Weak<Self>,
 }
@@ -85,6 +89,7 @@ impl Control {
             counts: RecentCounts::default(),
             renewals: Renewals::default(),
             maintenance_warnings: MaintenanceWarnings::default(),
+            upgrade_wait: UpgradeWait::default(),
             reporter: Arc::default(),
             this: this.clone(),
         })

@@ -9,7 +9,7 @@ use api::GroupId;
 use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
-use api::cluster::{AdminRequest, AdminResponse, Map, Moves};
+use api::cluster::{AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves};
 use api::collection::Layout;
 use api::metrics::Metrics;
 use api::service::{
@@ -20,7 +20,7 @@ use api::service::{
 use api::snapshot::SnapshotRequested;
 use api::status::{Diagnostics, Status};
 
-use crate::{Control, backup, coordination, placement, quotas, reports, sharding};
+use crate::{Control, backup, coordination, placement, quotas, reports, sharding, upgrade};
 
 impl Kv for Control {
     fn write(&self, call: Call, write: Write) -> impl Response<Written> {
@@ -56,6 +56,10 @@ impl Admin for Control {
         dry_run: bool,
     ) -> Result<AdminResponse, RequestError> {
         placement::admin::execute(&self.router, call, &request, dry_run).await
+    }
+
+    fn finish_upgrade(&self, call: Call, dry_run: bool) -> impl Response<FinishedUpgrade> {
+        upgrade::finish(&self.router, call, dry_run)
     }
 
     fn map(&self, call: Call, number: Option<u64>) -> impl Response<Map> {
@@ -121,6 +125,7 @@ impl Monitor for Control {
         diagnostics.backups = self.scheduler.get().map(|scheduler| scheduler.status(&self.node));
         if let Some(cluster) = self.node.member.get() {
             diagnostics.placement = placement::overview::placement(cluster);
+            diagnostics.open_upgrade = self.upgrade_wait.report(&self.node, cluster);
         }
         diagnostics
     }

@@ -80,7 +80,7 @@ impl Control {
         tokio::join!(
             biased;
             replicas,
-            planner::run(router, &cluster),
+            planner::run(router, &cluster, &self.upgrade_wait),
             leaders::run(node, &cluster),
             Box::pin(auth::run(&self, &cluster)),
             Box::pin(controller::run(router, &cluster)),

@@ -11,7 +11,7 @@ use api::action::Scope;
 use api::auth::audit::{Record, Start};
 use api::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
-use api::cluster::{AdminRequest, AdminResponse, Map, Moves};
+use api::cluster::{AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves};
 use api::collection::{History, Layout, Settings};
 use api::load::Load;
 use api::metrics::Metrics;
@@ -91,6 +91,7 @@ backend! {
         fn election_leader(call: Call, lock: LockName) -> Served<Leader>;
         fn observe_election(call: Call, lock: LockName) -> Served<Leaders>;
         fn administer(call: Call, request: AdminRequest, dry_run: bool) -> Served<AdminResponse>;
+        fn finish_upgrade(call: Call, dry_run: bool) -> Served<FinishedUpgrade>;
         fn map(call: Call, number: Option<u64>) -> Served<Map>;
         fn moves(call: Call) -> Served<Moves>;
         fn start_backup(call: Call, format_max: u8) -> Served<Backup>;

@@ -129,6 +129,8 @@ pub struct Options {
     pub require_auth: bool,
     /// Whether the status tells clients that backups are meant to be encrypted.
     pub encrypts_backups: bool,
+    /// Whether the program was compiled without optimization, which its status reports.
+    pub is_unoptimized: bool,
     /// The file for the one-time admin code, if no certificate can identify the operator.
     pub admin_code_file: Option<PathBuf>,
     /// How long a stopping node lets requests finish, after `drain_notice`.
@@ -215,6 +217,7 @@ impl Options {
             advertised: BTreeMap::new(),
             require_auth: false,
             encrypts_backups: false,
+            is_unoptimized: false,
             admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),

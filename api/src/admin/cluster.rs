@@ -6,6 +6,7 @@
 mod placement;
 mod request;
 mod shards;
+mod upgrade;
 
 use std::fmt;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use placement::{ClusterSettings, FullOverview, PlacementSettings, PlacementStatus};
 pub use request::{AdminRequest, AdminResponse, PlacementChange};
 pub use shards::{Map, MapGroup, Moves, Progress, Transfer};
+pub use upgrade::{FinishedUpgrade, OpenUpgrade};
 
 use crate::ShardSet;
 
@@ -322,7 +324,7 @@ words! {
         NoSpare "no_spare" "No node can take over the replicas of one that is dead or leaving.";
         NoMajority "no_majority" "A group has lost its majority, and cannot serve or recover.";
         SingleVoter "single_voter" "Only one of several nodes votes, so its loss is unrecoverable.";
-        UpgradePending "upgrade_pending" "Changes wait for nodes that may run release 0.1.0.";
+        UpgradePending "upgrade_pending" "Some nodes need an upgrade, or may need one.";
         LoneSeeds "lone_seeds" "A node's `peer.seeds` names no other node of the cluster.";
         NoGroups "no_groups" "The cluster has no data group, and rejects writes.";
         MovesFail "moves_fail" "Moves between two groups were aborted several times in a row.";

@@ -17,6 +17,7 @@ mod report;
 mod stalls;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod zones;
 
 use serde::Serialize;
@@ -35,8 +36,8 @@ use crate::cluster::{GroupState, WarningCode};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
     /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
-    /// `certificate`, `quota`, `too_few_zones`, `zones_pending`, `leader_zone_empty`, `spare_nodes`
-    /// or `unused_group`.
+    /// `certificate`, `quota`, `too_few_zones`, `zones_pending`, `leader_zone_empty`,
+    /// `spare_nodes`, `unused_group` or `upgrade_open`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -47,7 +48,12 @@ pub fn notices(report: &Report) -> Vec<Notice> {
     let notice = |code: &str, message: &str| Notice { code: code.into(), message: message.into() };
     let warnings = report.warnings.iter();
     let uncovered = warnings.filter(|warning| {
-        warning.code != WarningCode::NoMajority && problem::from_warning(warning).is_none()
+        let is_covered = match warning.code {
+            WarningCode::NoMajority => true,
+            WarningCode::UpgradePending => !report.obsolete_nodes.is_empty(),
+            _ => problem::from_warning(warning).is_some(),
+        };
+        !is_covered
     });
     let nearly_full = report.quotas.iter().filter(|(_, usage)| usage.is_nearly_full());
     (uncovered.map(|warning| notice(&warning.code.to_string(), &warning.message)))
@@ -59,6 +65,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .chain(certificates::notices(report))
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .chain(placement::notices(report))
+        .chain(upgrade::notice(report))
         .collect()
 }
 

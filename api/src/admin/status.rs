@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
-use crate::cluster::{Overview, PlacementStatus};
+use crate::cluster::{OpenUpgrade, Overview, PlacementStatus};
 use crate::quota::QuotaUsage;
 use crate::schedule::NodeBackups;
 use crate::stall::Stall;
@@ -57,6 +57,15 @@ pub struct Diagnostics {
     /// The release that the node runs, such as `0.4.0`. Releases up to 0.3.0 do not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
+    /// Whether the node was compiled without optimization, and so serves several times more slowly.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unoptimized: bool,
+    /// The upgrade that can still be undone, if any. The time on the meta group's leader counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_upgrade: Option<OpenUpgrade>,
+    /// The nodes that the cluster rejects, because their release does not support its version.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub obsolete_nodes: BTreeSet<String>,
     /// The measurements of each reachable peer, by its name.
     pub peers: BTreeMap<String, PeerLatency>,
     /// The number of leader changes that the node saw in the last two minutes, by group id, for

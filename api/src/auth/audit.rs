@@ -135,6 +135,8 @@ fn describe_nodes(change: &topology::TopologyChange, topology: &Topology) -> (&'
             all.extend(placement.iter().map(|setting| json!(setting)));
             ("set_cluster", json!({"settings": all}))
         }
+        // The cluster raises its version without an actor, and so without a record.
+        topology::TopologyChange::RaiseTo(level) => ("finish_upgrade", json!({"level": level})),
         topology::TopologyChange::Register { member, .. } => ("join_node", named(&member.name)),
         topology::TopologyChange::Shrink(node) => describe_nodes(
             &topology::TopologyChange::Mark { node: *node, state: State::Draining },

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Call, RequestError, Response};
 use crate::backup::{Backup, BackupId, Spool};
-use crate::cluster::{AdminRequest, AdminResponse, Map, Moves};
+use crate::cluster::{AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves};
 use crate::snapshot::SnapshotRequested;
 
 /// Changes the cluster's layout, and takes snapshots and backups.
@@ -18,6 +18,10 @@ pub trait Admin {
         request: AdminRequest,
         dry_run: bool,
     ) -> impl Response<AdminResponse>;
+
+    /// Raises the cluster version to the latest, which closes the way back to the previous release.
+    /// A dry run only reports what it would do.
+    fn finish_upgrade(&self, call: Call, dry_run: bool) -> impl Response<FinishedUpgrade>;
 
     /// Returns the shard map with this number. Without a number, or with one that has not been
     /// reached yet, it reads the latest map linearizably.

@@ -148,14 +148,11 @@ pub enum RequestError {
         /// Whether a retry of the call may succeed. If not, the operator must start a new backup.
         retryable: bool,
     },
-    /// The request needs a cluster version that some nodes may not support.
-    #[error(
-        "the cluster cannot do that while {} may run an older release; upgrade and start them. \
-         A lost node can be started empty under its old name, or removed if it is the last of them",
-        nodes.join(", ")
-    )]
+    /// The request needs a higher cluster version than the cluster has.
+    #[error("{}", upgrade_pending_text(nodes))]
     UpgradePending {
-        /// The names of the nodes that may run an older release.
+        /// The names of the nodes that may run an older release. If there are none, the upgrade
+        /// only has to be finished.
         nodes: Vec<String>,
     },
     /// The request needs a collection that exists.
@@ -424,4 +421,17 @@ impl RequestError {
             Self::NotEmpty => ErrorCode::NotEmpty,
         }
     }
+}
+
+fn upgrade_pending_text(old_nodes: &[String]) -> String {
+    if old_nodes.is_empty() {
+        return "the cluster cannot do that while its upgrade can still be undone; finish the \
+                upgrade with `rdbctl cluster finish-upgrade`"
+            .to_owned();
+    }
+    format!(
+        "the cluster cannot do that while {} may run an older release; upgrade and start them. \
+         A lost node can be started empty under its old name, or removed if it is the last of them",
+        old_nodes.join(", ")
+    )
 }

@@ -234,7 +234,11 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
             "nothing changed; until every node is upgraded, set --endpoints to an upgraded node, \
              or use the rdbctl of the older release",
         ),
-        "upgrade_pending" => (Exit::Conflict, "nothing changed; retry once every node is upgraded"),
+        "upgrade_pending" => (
+            Exit::Conflict,
+            "nothing changed; once every node is upgraded, `rdbctl cluster finish-upgrade` enables \
+             the new features",
+        ),
         "unauthenticated" | "unknown_token" | "token_expired" | "too_many_guesses" => (
             Exit::Denied,
             "pass a token with RDBCTL_TOKEN or --token-file, or a certificate with --cert and \

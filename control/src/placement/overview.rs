@@ -227,6 +227,16 @@ impl Inputs<'_> {
     }
 
     fn upgrade_pending(&self) -> Option<String> {
+        // Whoever goes back too late may have the older rdbctl, which shows only this warning.
+        let obsolete = Vec::from_iter(self.cluster.obsolete()).join(", ");
+        if !obsolete.is_empty() {
+            return Some(format!(
+                "the release of {obsolete} is too old for cluster version {}; a finished upgrade \
+                 cannot be undone, so upgrade again",
+                self.topology.cluster_version
+            ));
+        }
+
         let old = Some(self.cluster.outdated(version::LATEST).join(", "))
             .filter(|old| !old.is_empty())?;
         let waits = match self.names(|id| !self.health.is_reachable(id)) {

@@ -10,25 +10,29 @@ use api::version;
 use super::health::Health;
 use super::policy;
 use crate::control_loop::{ControlLoop, Step, StepResult};
+use crate::upgrade::UpgradeWait;
 use raft::group::view::Cluster;
 use raft::request::router::Router;
 
 /// Runs the loop, whose steps act only while this node leads the meta group.
-pub(crate) async fn run(router: &Router, cluster: &Cluster) {
-    ControlLoop::on_view(cluster).run(|| step(router, cluster)).await;
+pub(crate) async fn run(router: &Router, cluster: &Cluster, upgrade: &UpgradeWait) {
+    ControlLoop::on_view(cluster).run(|| step(router, cluster, upgrade)).await;
 }
 
-async fn step(router: &Router, cluster: &Cluster) -> StepResult {
+async fn step(router: &Router, cluster: &Cluster, upgrade: &UpgradeWait) -> StepResult {
+    // Followers measure the wait too, so that a change of leader does not begin it again.
+    upgrade.observe(cluster);
+
     let leads = cluster.group(GroupId::META)?.leader() == Some(cluster.me);
     if !leads || cluster.meta()?.cluster().is_none() {
         return Ok(Step::Idle);
     }
 
+    upgrade.raise_if_due(router, cluster).await?.or_else(place(router, cluster)).await
+}
+
+async fn place(router: &Router, cluster: &Cluster) -> StepResult {
     let topology = cluster.topology();
-    let mut higher = (topology.cluster_version + 1..=version::LATEST).rev();
-    if let Some(version) = higher.find(|version| cluster.outdated(*version).is_empty()) {
-        return router.change(cluster, TopologyChange::RaiseTo(version)).await.map(Step::after);
-    }
     if topology.cluster_version < version::NODE_CHANGES {
         return Ok(Step::Idle);
     }

@@ -16,7 +16,7 @@ use api::reshard::{NewGroup, Reshard};
 use api::service::{Call, RequestError};
 use api::topology::{GroupState, Topology, TopologyChange};
 use api::version;
-use api::{GroupId, MetaOperation, Verdict};
+use api::{GroupId, Verdict};
 use state::MetaState;
 
 use super::{growth, progress};
@@ -54,7 +54,7 @@ pub(crate) async fn execute(
     let mut meta = MetaState::clone(&*cluster.meta()?);
     let health = Health::observe(&router.node, cluster, &meta.topology);
     let (change, named) = change_of(router, cluster, &meta.topology, &health, request)?;
-    let raise = Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(required));
+    Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(required));
     let before = Arc::clone(&meta.topology);
     let mut outcome = meta.reshard(&change, 0);
     if let Reshard::RemoveGroup { group, .. } = change
@@ -69,12 +69,7 @@ pub(crate) async fn execute(
     let is_unknown_group =
         matches!(op, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
     if !dry_run && !is_unknown_group {
-        if raise == Verdict::Done {
-            let call = Call::within(left());
-            router
-                .meta_write(cluster, call, MetaOperation::Change(TopologyChange::RaiseTo(required)))
-                .await?;
-        }
+        router.require_version(cluster, required, left()).await?;
         let call = Call { timeout: left(), ..call };
         (outcome, _) = router.meta_write(cluster, call, change).await?;
 

@@ -58,11 +58,7 @@ impl Link {
             return Err(Unreachable::from_string("this node is stalled"));
         }
         let peer = cluster.peer(self.to).ok_or_else(unknown)?;
-        if peer
-            .contact
-            .response()
-            .is_some_and(|hello| hello.level < cluster.topology().cluster_version)
-        {
+        if peer.contact.response().is_some_and(|hello| !cluster.view().is_supported_by(&hello)) {
             let why = format!("{} runs an older release than the cluster; upgrade it", peer.name);
             return Err(Unreachable::from_string(why));
         }

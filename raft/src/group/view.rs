@@ -192,7 +192,21 @@ impl Cluster {
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
     }
 
+    /// Returns the names of the nodes that respond, but whose release does not support the current
+    /// cluster version.
+    pub fn obsolete(&self) -> BTreeSet<String> {
+        let view = self.view();
+        let is_obsolete = |peer: &&Arc<Peer>| {
+            peer.contact.response().is_some_and(|hello| !view.is_supported_by(&hello))
+        };
+        view.peers.values().filter(is_obsolete).map(|peer| peer.name.clone()).collect()
+    }
+
     /// Fails unless every node supports this cluster version.
+    ///
+    /// This says what the nodes can do, not what the cluster may write. A format above
+    /// [`version::RISES_AT_ONCE_MAX`] must wait for the version itself, because the nodes may still
+    /// go back to the previous release.
     pub fn check_supported(&self, version: u32) -> Result<(), RequestError> {
         let nodes = self.outdated(version);
         if nodes.is_empty() { Ok(()) } else { Err(RequestError::UpgradePending { nodes }) }
@@ -291,11 +305,17 @@ impl View {
     }
 
     /// Returns a node's response to the most recent hello, if it came from the incarnation that has
-    /// this id.
+    /// this id. A node whose release is too old can take no part, and so counts as silent.
     pub fn hello_response(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
         let hello = self.peers.get(&id)?.contact.response()?;
         let incarnation = Incarnation::try_from(&*hello.incarnation).ok()?;
-        is_same_incarnation(incarnation, self.nodes.get(&id)?.incarnation).then_some(hello)
+        let is_member = is_same_incarnation(incarnation, self.nodes.get(&id)?.incarnation);
+        (is_member && self.is_supported_by(&hello)).then_some(hello)
+    }
+
+    /// Whether the sender of this response supports the current cluster version.
+    pub(crate) fn is_supported_by(&self, hello: &peer::HelloResponse) -> bool {
+        hello.level >= self.topology.cluster_version
     }
 
     /// Returns another node's progress report, if it is recent.

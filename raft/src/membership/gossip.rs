@@ -164,6 +164,15 @@ fn reason_not_to_start(
     responses: &HelloResponses,
     listened: bool,
 ) -> Option<String> {
+    let ours = responses.values().flatten().filter(|hello| *hello.cluster == cluster.id.0);
+    let required = ours.map(|hello| hello.required_level).max().unwrap_or(0);
+    if required > 0 {
+        return Some(format!(
+            "this release is too old for cluster version {required}; upgrade this node to the \
+             release of the others, because a finished upgrade cannot be undone"
+        ));
+    }
+
     if node.is_asking.load(Ordering::Relaxed) {
         let contested = clones::reason_to_wait(responses);
         // Releases up to 0.4.0 react only to a raised generation.

@@ -178,6 +178,7 @@ impl MembershipService {
                 let peer = &caller.name;
                 tracing::warn!(peer, left_out, "rejected a node of an older release; upgrade it");
             }
+            hello.required_level = view.topology.cluster_version;
             return Ok(());
         }
 
@@ -237,7 +238,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
         name: identity.name.clone(),
         incarnation: Bytes::copy_from_slice(&identity.incarnation.0),
         wall_ms,
-        level: version::LATEST,
+        level: failpoints::versions::supported(version::LATEST),
         ..peer::HelloResponse::default()
     };
     hello.set_state(State::Empty);
@@ -294,7 +295,7 @@ impl Node {
                 .map(|cluster| Bytes::copy_from_slice(&cluster.id.0))
                 .unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
-            level: version::LATEST,
+            level: failpoints::versions::supported(version::LATEST),
             claims_receiver: cluster.is_some_and(|cluster| claims(cluster, &peer.name)),
             etcd_stores: self.options.etcd_stores.clone(),
             wanted_ips: self.peers.wanted_ips(),

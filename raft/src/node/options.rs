@@ -33,6 +33,8 @@ pub struct Options {
     /// How long the node listens for members of an existing cluster before it bootstraps one, or
     /// starts alone.
     pub founding_delay: Duration,
+    /// How long an upgrade of all nodes can be undone. `None` means until an operator finishes it.
+    pub finish_upgrade_after: Option<Duration>,
     /// Whether the node joins its cluster again after it was removed.
     pub rejoin: bool,
     /// The names of the seeds that bootstrap the cluster. If it is empty, all of them do.

@@ -93,6 +93,7 @@ impl Node {
             }
         }
 
+        diagnostics.obsolete_nodes = cluster.obsolete();
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }

@@ -107,6 +107,7 @@ impl Fixture {
             settings: api::cluster::Settings::default(),
             etcd_stores: Vec::new(),
             founding_delay: Duration::ZERO,
+            finish_upgrade_after: None,
             rejoin: false,
             initial_members: Vec::new(),
             memory: runtime::memory::NodeMemory::default(),

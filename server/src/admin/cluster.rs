@@ -91,6 +91,22 @@ pub(crate) async fn configure(request: Request<'_>) -> Result<Reply, HttpError> 
     change(request, CHANGE, |input| bodies::settings(&input.body)).await
 }
 
+/// Handles `POST /v1/cluster/finish-upgrade`.
+pub(crate) async fn finish_upgrade(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    let dry_run = request.query(&["dry_run"])?.flag("dry_run")?;
+    bodies::nothing(&request.body(body::Kind::Json).await?)?;
+
+    let call = request.guard.authorize(request.call()?, Need::Admin)?;
+    let timeout = call.timeout;
+    let service = Arc::clone(&request.state().service);
+    let executed = async move {
+        let finished = service.finish_upgrade(call, dry_run).await;
+        let finished = finished.map_err(|failure| HttpError::from_service(&failure, !dry_run))?;
+        Ok(Reply::json(&finished))
+    };
+    request.execute(timeout, Access::write_if(!dry_run), executed).await
+}
+
 /// Handles `DELETE /v1/nodes/NAME`.
 pub(crate) async fn remove_node(request: Request<'_>) -> Result<Reply, HttpError> {
     change(request, CHANGE, |input| input.bare(AdminOp::Remove(input.name.into()))).await

@@ -31,6 +31,7 @@ impl FullStatus {
         let status = Status { auth: Some(state.auth_status()), ..state.service.status() };
         let mut diagnostics = state.service.diagnostics();
         diagnostics.release = Some(env!("CARGO_PKG_VERSION").to_owned());
+        diagnostics.unoptimized = state.options.is_unoptimized;
         diagnostics.encrypts_backups = state.options.encrypts_backups;
         diagnostics.etcd_ports = state.etcd_ports.lock().clone();
         diagnostics.expiring_certificates = state.expiries.expiring(clock::now_ms());

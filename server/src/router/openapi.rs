@@ -92,6 +92,7 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<api::backup::Backup>();
     schemas.subschema_for::<api::schedule::Backups>();
     schemas.subschema_for::<api::cluster::AdminResponse>();
+    schemas.subschema_for::<api::cluster::FinishedUpgrade>();
     schemas.subschema_for::<api::cluster::FullOverview>();
     schemas.subschema_for::<api::cluster::Map>();
     schemas.subschema_for::<api::cluster::Moves>();

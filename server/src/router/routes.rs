@@ -135,6 +135,7 @@ fn cluster() -> ApiRouter {
             "/v1/cluster/settings",
             get(Monitor, cluster::settings).patch(Admin, cluster::configure),
         )
+        .route("/v1/cluster/finish-upgrade", post(Admin, cluster::finish_upgrade))
         .route("/v1/nodes", get(Monitor, cluster::nodes))
         .route("/v1/nodes/{name}", delete(Admin, cluster::remove_node))
         .route("/v1/nodes/{name}/drain", post(Admin, cluster::drain))

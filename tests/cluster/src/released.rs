@@ -1,7 +1,7 @@
 //! Provides the binaries and data of earlier releases.
 //!
-//! A release's `rdb` is kept in `target/released/COMMIT`. It is unpacked from [`ARCHIVE`] if the
-//! machine has that folder, and otherwise built from the repository's history, which takes
+//! A release's programs are kept in `target/released/COMMIT`. They are unpacked from [`ARCHIVE`] if
+//! the machine has that folder, and otherwise built from the repository's history, which takes
 //! minutes.
 
 use std::fs::{self, File};
@@ -20,10 +20,15 @@ pub const V0_2: &str = "40f624d";
 pub const V0_3: &str = "3e2c094";
 /// The commit of release 0.4.0.
 pub const V0_4: &str = "4cd9ee1";
+/// The commit of release 0.5.0.
+pub const V0_5: &str = "7719a06f";
+
+/// The programs of a release that tests start.
+const PROGRAMS: [&str; 2] = ["rdb", "rdbctl"];
 
 /// An optional folder beside the checkout, with a subfolder for each release's commit:
 ///
-/// * `rdb.xz`: the released binary.
+/// * `rdb.xz`, `rdbctl.xz`: the released programs.
 /// * `data.tar.xz`: the folder of a five-node `rdb dev` cluster that the binary wrote.
 /// * `expected.json`: the rows, credentials and quotas in that cluster.
 /// * `cluster.backup`: a backup of that cluster, from release 0.2.0 on.
@@ -36,31 +41,40 @@ pub fn archived(commit: &str, name: &str) -> Option<PathBuf> {
 
 /// The `rdb` of the release made from `commit`.
 pub async fn binary(commit: &'static str) -> PathBuf {
+    program(commit, "rdb").await
+}
+
+/// The `rdbctl` of the release made from `commit`.
+pub async fn rdbctl(commit: &'static str) -> PathBuf {
+    program(commit, "rdbctl").await
+}
+
+async fn program(commit: &'static str, name: &str) -> PathBuf {
     let _only_one = slot::lock(&format!("release-{commit}")).await;
     let folder = root().join("target/released").join(commit);
-    let binary = folder.join("rdb");
-    if !binary.is_file() {
-        let made = tokio::task::spawn_blocking(move || match archived(commit, "rdb.xz") {
+    let program = folder.join(name);
+    if !program.is_file() {
+        let made = tokio::task::block_in_place(|| match archived(commit, &format!("{name}.xz")) {
             Some(packed) => {
-                unpack(&packed, &folder).map_err(|error| format!("{packed:?}: {error}"))
+                unpack(&packed, &folder, name).map_err(|error| format!("{packed:?}: {error}"))
             }
             None => build(&root(), &folder, commit),
         });
-        made.await.expect("it does not panic").unwrap_or_else(|why| panic!("{why}"));
+        made.unwrap_or_else(|why| panic!("{why}"));
     }
-    binary
+    program
 }
 
-fn unpack(packed: &Path, folder: &Path) -> std::io::Result<()> {
+fn unpack(packed: &Path, folder: &Path, name: &str) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
-    let partial = folder.join("rdb.partial");
+    let partial = folder.join(format!("{name}.partial"));
     let status =
         Command::new("xz").arg("-dc").arg(packed).stdout(File::create(&partial)?).status()?;
     if !status.success() {
         return Err(std::io::Error::other(format!("xz: {status}")));
     }
     fs::set_permissions(&partial, fs::Permissions::from_mode(0o755))?;
-    fs::rename(partial, folder.join("rdb"))
+    fs::rename(partial, folder.join(name))
 }
 
 fn build(source: &Path, folder: &Path, commit: &str) -> Result<(), String> {
@@ -82,13 +96,24 @@ fn build(source: &Path, folder: &Path, commit: &str) -> Result<(), String> {
     }
     let target = folder.join("build");
     let mut cargo = Command::new("cargo");
-    cargo.current_dir(&checkout).args(["build", "--release", "--locked", "--bin", "rdb"]);
+    cargo.current_dir(&checkout).args(["build", "--locked"]);
+    cargo.args(PROGRAMS.map(|name| format!("--bin={name}")));
+    // The quick start of 0.5.0 is fast enough for the tests, and reuses the dependencies in the
+    // build directory that xtask has set.
+    let output = if commit == V0_5 {
+        "debug"
+    } else {
+        cargo.arg("--release").env_remove("CARGO_BUILD_BUILD_DIR");
+        "release"
+    };
     let built = cargo.arg("--target-dir").arg(&target).status();
     if !built.map_err(|error| format!("cargo: {error}"))?.success() {
         return Err(format!("the release {commit} cannot be built"));
     }
-    let made = target.join("release/rdb");
-    fs::rename(&made, folder.join("rdb")).map_err(|e| format!("{}: {e}", made.display()))?;
+    for name in PROGRAMS {
+        let made = target.join(output).join(name);
+        fs::rename(&made, folder.join(name)).map_err(|error| format!("{made:?}: {error}"))?;
+    }
     for done in [target, checkout] {
         fs::remove_dir_all(&done).map_err(|error| format!("{}: {error}", done.display()))?;
     }

@@ -3,8 +3,10 @@
 //! These tests need the older binaries: `cargo xtask ci upgrade releases` runs them.
 
 mod archived;
+mod finishing;
 mod from_0_3;
 mod from_0_4;
+mod from_0_5;
 mod placement;
 mod raft_with_0_4;
 
@@ -27,6 +29,8 @@ use crate::dev::{add_node, added, failed};
 
 const READY_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_MAX: Duration = Duration::from_secs(30);
+/// The flags with which `rdbctl` has all permissions.
+const AS_OPERATOR: &str = "--cert cluster/certs/admin.crt --key cluster/certs/admin.key";
 /// Light, because each upgrade waits for hundreds of requests that are sent one by one.
 const SIZE: Size = Size { writers: 3, put_writers: 2, readers: 1, keys: 100 };
 

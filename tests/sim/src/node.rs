@@ -334,6 +334,7 @@ impl SimNode {
             settings: settings.cluster,
             etcd_stores: Vec::new(),
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
+            finish_upgrade_after: Some(Duration::ZERO),
             rejoin: false,
             initial_members: Vec::new(),
             restoring: None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
-use super::{certificates, placement, stalls};
+use super::{certificates, placement, stalls, upgrade};
 use crate::auth::audit::time_text;
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use crate::majority;
@@ -206,6 +206,7 @@ fn bring_back(group: &GroupHealth, report: &Report) -> String {
     for replica in group.voters().filter(|replica| !replica.up) {
         let hint = match report.nodes.iter().find(|node| node.name == replica.node) {
             _ if report.foreign_nodes.contains_key(&replica.node) => "running in another cluster",
+            _ if report.obsolete_nodes.contains(&replica.node) => "upgrade these nodes",
             // A wiped node runs again under a new id.
             Some(NodeHealth { state: Some(NodeState::Joining), reachable: true, .. })
                 if is_lost =>
@@ -258,6 +259,11 @@ fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
     for node in &report.nodes {
         let name = &node.name;
         if !node.reachable && report.foreign_nodes.contains_key(name) {
+            continue;
+        }
+        // The other problems of such a node are only symptoms.
+        if let Some(problem) = upgrade::obsolete_node(report, name) {
+            problems.push(problem);
             continue;
         }
 

@@ -13,8 +13,8 @@ use super::auth::auth_warnings;
 use super::quorum::spare_voters;
 use super::zones::ZoneHealth;
 use crate::cluster::{
-    self, ClusterSettings, GroupState, NodeState, Overview, PlacementStatus, Role, Step, Transfer,
-    Warning,
+    self, ClusterSettings, GroupState, NodeState, OpenUpgrade, Overview, PlacementStatus, Role,
+    Step, Transfer, Warning,
 };
 use crate::quota::QuotaUsage;
 use crate::schedule::Backups;
@@ -56,8 +56,13 @@ pub struct Report {
     #[serde(skip)]
     pub placement: PlacementStatus,
     /// The cluster version in the newest overview.
-    #[serde(skip)]
     pub cluster_version: u32,
+    /// The upgrade that can still be undone, if any.
+    #[serde(skip)]
+    pub open_upgrade: Option<OpenUpgrade>,
+    /// The nodes that the cluster rejects, because their release does not support its version.
+    #[serde(skip)]
+    pub obsolete_nodes: BTreeSet<String>,
     /// The cluster's settings, if a node reports them.
     pub settings: Option<ClusterSettings>,
     /// The steps that remain until every replica is placed correctly.
@@ -216,6 +221,7 @@ impl Report {
         let mut report = Self::from_statuses(&responses);
         report.add_stalls(&responses);
         report.add_placement(&responses);
+        report.add_upgrade(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
     }

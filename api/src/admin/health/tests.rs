@@ -1,4 +1,4 @@
-//! Tests what a report says about zones, spare nodes, dedicated groups and stalls.
+//! Tests what a report says about zones, spare nodes, dedicated groups, stalls and upgrades.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::*;
-use crate::cluster::{Group, Node, NodeState, Overview, Replica, Role};
+use crate::cluster::{Group, Node, NodeState, OpenUpgrade, Overview, Replica, Role};
 use crate::stall::{Stage, Stall};
 use crate::status::{Diagnostics, GroupStatus, NodeStatus, Status};
 use crate::{GroupId, NodeId, version};
@@ -252,4 +252,23 @@ fn a_stalled_voter_is_named_and_is_no_spare_unless_all_voters_wait() {
 
     cluster.diagnostics.stalls = ["n0", "n1", "n2"].map(|node| stall(node, Stage::Sync)).into();
     assert_eq!(cluster.report().spare(), None);
+}
+
+#[test]
+fn an_open_upgrade_is_a_notice_with_the_time_of_the_meta_leader() {
+    let response = |node_id, finishes_ms| {
+        let mut cluster = Fixture::new("---", &[0, 1, 2]);
+        let previous_release = "0.5.0".to_owned();
+        cluster.diagnostics.open_upgrade = Some(OpenUpgrade { previous_release, finishes_ms });
+        cluster.response(node_id)
+    };
+    let message = |responses| {
+        let report = Report::from_responses(responses);
+        assert_eq!(problems(&report), []);
+        notices(&report).remove(0).message
+    };
+
+    let all = vec![response(1, None), response(0, Some(60_500)), response(2, None)];
+    assert!(message(all).contains("back to 0.5.0 until about 1970-01-01T00:01:00"));
+    assert!(message(vec![response(1, None)]).contains("until you finish the upgrade"));
 }

@@ -71,6 +71,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         allowed_origins,
         require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
         encrypts_backups: !backup::recipients(check).is_empty(),
+        is_unoptimized: cli::optimization::IS_OFF,
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
         etcd_version: etcd_version(check),
@@ -87,6 +88,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
     let settings = cluster_settings(check);
     let backup = backup::settings(check, &data);
     let founding_delay = check.duration(&setting::CLUSTER_FOUNDING_DELAY);
+    let finish_upgrade_after = finish_upgrade_after(check);
     let initial_members = initial_members(check);
     if !check.problems.is_empty() {
         return Err(Problems(std::mem::take(&mut check.problems)));
@@ -99,6 +101,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         groups,
         settings,
         founding_delay,
+        finish_upgrade_after,
         rejoin: check.is_on(&setting::NODE_REJOIN),
         initial_members,
         restoring: None,
@@ -315,6 +318,16 @@ fn cluster_settings(check: &mut Checker<'_>) -> Settings {
         replicas: usize::try_from(replicas).ok(),
         replace_after_ms: duration.and_then(|duration| duration.as_millis().try_into().ok()),
     }
+}
+
+fn finish_upgrade_after(check: &mut Checker<'_>) -> Option<Duration> {
+    let after = check.optional(&setting::CLUSTER_FINISH_UPGRADE_AFTER, text).unwrap_or_default();
+    let duration = value::duration(&after).ok();
+    if duration.is_none() && after != "never" {
+        let reason = format!("`{after}` must be `never` or a duration, such as 24h or 0s");
+        check.reject(&setting::CLUSTER_FINISH_UPGRADE_AFTER, &reason);
+    }
+    duration
 }
 
 fn timers(check: &mut Checker<'_>) -> raft::Timers {

@@ -159,6 +159,10 @@ settings! {
     CLUSTER_REPLACE_AFTER: "cluster" "replace_after", Kind::Text, Some("10m"), "",
         "How long a node may be unreachable before its replicas move to other nodes: 1s or more, \
          or `never`. Read only at bootstrap; use `rdbctl cluster set` to change it later.";
+    CLUSTER_FINISH_UPGRADE_AFTER: "cluster" "finish_upgrade_after", Kind::Text, Some("24h"), "",
+        "How long after the upgrade of the last node the cluster version rises, which ends the way \
+         back to the previous release: a duration, or `never` to wait for \
+         `rdbctl cluster finish-upgrade`. The value on the meta group's leader counts.";
     CLUSTER_INITIAL_MEMBERS: "cluster" "initial_members", Kind::List, None,
         "rdb_replica_0,rdb_replica_1,rdb_replica_2",
         "Names of the seeds that bootstrap a new cluster, the same on every node. The default is \

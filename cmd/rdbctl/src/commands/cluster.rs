@@ -1,4 +1,6 @@
-//! `rdbctl cluster`: shows and changes the cluster-wide settings.
+//! `rdbctl cluster`: shows and changes the cluster-wide settings, and finishes an upgrade.
+
+mod finish_upgrade;
 
 use std::mem::discriminant;
 use std::time::Duration;
@@ -19,11 +21,12 @@ use crate::output::Output;
 use crate::table::{Table, or_dash};
 use crate::value::duration;
 
-/// Show or change the cluster-wide settings.
+/// Show or change the cluster-wide settings, or finish an upgrade.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
   rdbctl cluster show
-  rdbctl cluster set replicas=3 replace_after=5m")]
+  rdbctl cluster set replicas=3 replace_after=5m
+  rdbctl cluster finish-upgrade")]
 pub(super) enum ClusterCommand {
     /// Show the settings.
     #[command(
@@ -42,6 +45,18 @@ pub(super) enum ClusterCommand {
   rdbctl cluster set leader_zone=            prefer no zone
   rdbctl cluster set auto_groups=true        add groups as nodes join")]
     Set(SetArgs),
+    /// Enable the features of the new release now. This cannot be undone.
+    ///
+    /// After an upgrade of all nodes, they can go back to the previous release until this command
+    /// runs, or until `cluster.finish_upgrade_after` has passed. It is safe to repeat.
+    #[command(after_help = "Examples:
+  rdbctl cluster finish-upgrade --dry-run
+  rdbctl cluster finish-upgrade")]
+    FinishUpgrade {
+        /// Show what would be done, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 /// The arguments of `cluster set`.
@@ -83,10 +98,19 @@ pub(super) async fn run(
     connection: &Connection,
     command: &ClusterCommand,
 ) -> Result<Output, CommandError> {
-    let ClusterCommand::Set(args) = command else {
-        let full = connection.client.full_overview().await.map_err(read_error)?;
-        return Ok(render(&full.into(), connection.format()).into());
-    };
+    match command {
+        ClusterCommand::Show => {
+            let full = connection.client.full_overview().await.map_err(read_error)?;
+            Ok(render(&full.into(), connection.format()).into())
+        }
+        ClusterCommand::Set(args) => set(connection, args).await,
+        ClusterCommand::FinishUpgrade { dry_run } => {
+            finish_upgrade::run(connection, *dry_run).await
+        }
+    }
+}
+
+async fn set(connection: &Connection, args: &SetArgs) -> Result<Output, CommandError> {
     let settings = args.settings().map_err(|message| CommandError {
         exit: Exit::Usage,
         message,
@@ -109,6 +133,9 @@ impl SetArgs {
                 "replace_after" | "replace-after" => replace_after,
                 "leader_zone" | "leader-zone" => leader_zone,
                 "auto_groups" | "auto-groups" => auto_groups,
+                "finish_upgrade_after" | "finish-upgrade-after" => {
+                    return Err(format!("{key} belongs in the configuration of every node"));
+                }
                 _ => return Err(format!("unknown cluster setting {key:?}")),
             };
             let value = words.next().ok_or_else(|| format!("{key} has no value"))?;

@@ -81,6 +81,15 @@ fn a_dry_run_and_no_wait_return_the_plan() {
 }
 
 #[test]
+fn finishing_an_upgrade_says_that_it_cannot_be_undone() {
+    let servers = servers(NodeState::Active);
+    let (code, out, _) = run(&servers, "cluster finish-upgrade --dry-run");
+    assert!(code == 0 && out.starts_with("would raise the cluster version from "), "{out}");
+    let (code, out, _) = run(&servers, "cluster finish-upgrade");
+    assert!(code == 0 && out.starts_with("raised") && out.contains("cannot be undone"), "{out}");
+}
+
+#[test]
 fn settings_are_taken_in_every_spelling_and_checked_first() {
     let servers = servers(NodeState::Active);
     let set = |words| run(&servers, &format!("cluster set {words} --no-wait")).0;

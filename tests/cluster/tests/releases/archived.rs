@@ -8,11 +8,13 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use client::auth::Password;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tests::released::{self, V0_1, V0_2, V0_3, V0_4};
+use tests::released::{self, V0_1, V0_2, V0_3, V0_4, V0_5};
 use tests::replicas::compare;
 use tests::{Cluster, Options, binary};
 
-/// The zone of each node, in the data of 0.4.0.
+use super::AS_OPERATOR;
+
+/// The zone of each node, in the data of 0.4.0 and later.
 const ZONES: [&str; 5] = ["a", "b", "c", "a", "b"];
 
 /// Collection, key and value.
@@ -65,8 +67,15 @@ async fn the_archived_data_of_0_3_opens_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_archived_data_of_0_4_opens_whole() {
-    let cluster = opens_whole(V0_4).await;
+    assert_zones(&opens_whole(V0_4).await).await;
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_data_of_0_5_opens_whole() {
+    assert_zones(&opens_whole(V0_5).await).await;
+}
+
+async fn assert_zones(cluster: &Cluster) {
     let placement = cluster.operator().full_overview().await.unwrap().placement;
     let zones: Vec<_> = placement.node_zones.into_values().collect();
     assert_eq!(zones, ZONES);
@@ -87,6 +96,11 @@ async fn the_archived_backup_of_0_4_restores_whole() {
     restores_whole(V0_4).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_backup_of_0_5_restores_whole() {
+    restores_whole(V0_5).await;
+}
+
 async fn restores_whole(release: &'static str) {
     let folder = tempfile::tempdir().unwrap();
     let (file, expected) = if let Some(found) = archived(release, "cluster.backup") {
@@ -94,8 +108,7 @@ async fn restores_whole(release: &'static str) {
     } else {
         let (old, expected) = written_now_by(release).await;
         let file = folder.path().join("backup");
-        let admin = "--cert cluster/certs/admin.crt --key cluster/certs/admin.key";
-        old.shell(&format!("rdbctl {admin} backup {}", file.display())).ok();
+        old.shell(&format!("rdbctl {AS_OPERATOR} backup {}", file.display())).ok();
         (file, expected)
     };
 
@@ -212,7 +225,8 @@ fn etcd_call(cluster: &Cluster, path: &str, body: &Value) -> Value {
 async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
     let old = released::binary(release).await;
     let mut options = Options::default().small_snapshots().binary(&old);
-    if release == V0_4 {
+    let has_features_of_0_4 = ![V0_1, V0_2, V0_3].contains(&release);
+    if has_features_of_0_4 {
         options = options.zones("a,b,c");
     }
     let cluster = Cluster::start_with(options).await;
@@ -229,7 +243,7 @@ async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
         }
     }
 
-    if release == V0_4 {
+    if has_features_of_0_4 {
         add_blob_quota_and_user(&cluster, &mut expected).await;
     }
     (cluster, expected)

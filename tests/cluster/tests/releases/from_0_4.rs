@@ -9,7 +9,10 @@ use tests::deadline::until;
 use tests::released::V0_4;
 use tests::{Cluster, Node, Options, released, shell};
 
-use super::{coordination_requests, rolling_upgrade, upgrade_all_at_once};
+use super::finishing::wait_until_status_names_as_too_old;
+use super::{
+    coordination_requests, has_voters, restart, rolling_upgrade, upgradable, upgrade_all_at_once,
+};
 use crate::backup::RESTORE;
 use crate::backup::coordination::ok;
 
@@ -18,7 +21,7 @@ const QUOTA_BYTES: u64 = 1 << 30;
 const BLOB: &[u8] = &[7; 8192];
 
 /// Transactions that need cluster version 6. The first is read-only, and so bypasses the log.
-const NEW_TXNS: [&str; 2] = [
+pub(super) const NEW_TXNS: [&str; 2] = [
     r#"{"compare": [{"key": "n", "number": 0}]}"#,
     r#"{"then": [{"push": {"key": "n", "values": ["v"]}}]}"#,
 ];
@@ -67,6 +70,19 @@ async fn rolling_upgrade_keeps_all_writes_and_features() {
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_all_at_once_keeps_all_data_and_deduplicates_old_requests() {
     upgrade_all_at_once(V0_4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_names_a_node_that_goes_back_too_late() {
+    let mut cluster = upgradable(V0_4, 3).await;
+    restart(&cluster.nodes).await;
+    has_voters(&cluster, 3).await;
+
+    cluster.node(2).terminate();
+    cluster.nodes[2].command[0] = cluster.binary().display().to_string();
+    cluster.node(2).start();
+
+    wait_until_status_names_as_too_old(&cluster, cluster.node(2)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

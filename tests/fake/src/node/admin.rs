@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 
 use api::auth::audit::{Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
-use api::cluster::{AdminOp, AdminRequest, AdminResponse, Map, Moves, Overview, Plan};
+use api::cluster::{
+    AdminOp, AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves, Overview, Plan,
+};
 use api::metrics::Metrics;
 use api::service::{
     Admin, Auth, Call, Check, LocalStore, Monitor, PeerReport, Reporter, RequestError, Topic,
@@ -52,6 +54,21 @@ impl Admin for Fake {
         let Overview { version, steps, config, transfers, handovers, .. } = overview;
         let plan = Plan { version, dry_run, node_id, steps, config, group, transfers, handovers };
         after.map_or(Ok(plan.into()), Err)
+    }
+
+    /// Reports the step from the version in [`Self::known`] to the latest, without changing it.
+    async fn finish_upgrade(
+        &self,
+        call: Call,
+        dry_run: bool,
+    ) -> Result<FinishedUpgrade, RequestError> {
+        let after = self.fault(call).await?;
+
+        let mut finished = FinishedUpgrade::default();
+        finished.previous_level = self.status().cluster.unwrap_or_default().level;
+        finished.level = api::version::LATEST;
+        finished.dry_run = dry_run;
+        after.map_or(Ok(finished), Err)
     }
 
     async fn map(&self, call: Call, number: Option<u64>) -> Result<Map, RequestError> {

@@ -96,6 +96,17 @@ fn the_settings_of_a_new_cluster_stay_in_their_bounds() {
 }
 
 #[test]
+fn an_upgrade_finishes_after_a_day_or_the_given_time_or_never() {
+    let after = |text: &str| with(text).unwrap().0.node.finish_upgrade_after;
+    assert_eq!(after(""), Some(Duration::from_secs(24 * 3600)));
+    assert_eq!(after("[cluster]\nfinish_upgrade_after = '0s'"), Some(Duration::ZERO));
+    assert_eq!(after("[cluster]\nfinish_upgrade_after = 'never'"), None);
+    assert!(
+        error_for("[cluster]\nfinish_upgrade_after = 'soon'").contains("`never` or a duration")
+    );
+}
+
+#[test]
 fn a_node_must_be_one_of_its_seeds() {
     let problems = checked(&GOOD.replace("name = \"a\"", "name = \"c\"")).unwrap_err().to_string();
     assert!(problems.contains("node.name: `c` is not in peer.seeds (a, b)"), "{problems}");

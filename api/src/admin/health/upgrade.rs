@@ -1,0 +1,62 @@
+//! Reports an upgrade that can still be undone, and nodes that went back after it was finished.
+
+use super::Notice;
+use super::problem::ClusterProblem;
+use super::report::{EndpointResponse, Report};
+use crate::GroupId;
+use crate::auth::audit::time_text;
+
+impl Report {
+    /// Adds what the nodes that have the current cluster version know about the upgrade.
+    pub(super) fn add_upgrade(&mut self, responses: &[EndpointResponse]) {
+        let meta_group = self.groups.iter().find(|group| group.gid == GroupId::META.0);
+        let meta_leader = meta_group.and_then(|group| group.leader.as_ref());
+
+        let mut has_leaders_wait = false;
+        for EndpointResponse { status, diagnostics, .. } in responses {
+            let Ok(status) = status else { continue };
+            let cluster_version = status.cluster.as_ref().map(|overview| overview.level);
+            if status.cluster_id != self.cluster_id || cluster_version != Some(self.cluster_version)
+            {
+                continue;
+            }
+
+            self.obsolete_nodes.extend(diagnostics.obsolete_nodes.iter().cloned());
+            // Every node measures the wait, but only the meta group's leader ends it.
+            if Some(&status.node) == meta_leader {
+                self.open_upgrade.clone_from(&diagnostics.open_upgrade);
+                has_leaders_wait = true;
+            } else if !has_leaders_wait && self.open_upgrade.is_none() {
+                self.open_upgrade.clone_from(&diagnostics.open_upgrade);
+            }
+        }
+    }
+}
+
+pub(super) fn notice(report: &Report) -> Option<Notice> {
+    let upgrade = report.open_upgrade.as_ref()?;
+    let until = match upgrade.finishes_ms {
+        Some(finishes_ms) => format!("about {}", time_text(finishes_ms - finishes_ms % 1000)),
+        None => "you finish the upgrade".to_owned(),
+    };
+    let message = format!(
+        "all nodes are upgraded, and you can go back to {} until {until}; \
+         `rdbctl cluster finish-upgrade` enables the new features now",
+        upgrade.previous_release
+    );
+    Some(Notice { code: "upgrade_open".to_owned(), message })
+}
+
+/// Returns the problem of a node whose release does not support the cluster version.
+pub(super) fn obsolete_node(report: &Report, name: &str) -> Option<ClusterProblem> {
+    report.obsolete_nodes.contains(name).then(|| {
+        ClusterProblem::new(
+            format!(
+                "{name} is rejected, because its release is too old for cluster version {}",
+                report.cluster_version
+            ),
+            "upgrade it to the release of the other nodes, and keep its data; a finished upgrade \
+             cannot be undone",
+        )
+    })
+}

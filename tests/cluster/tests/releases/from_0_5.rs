@@ -1,0 +1,202 @@
+//! Tests upgrades from release 0.5.0, and the way back to it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use api::cluster::AdminOp;
+use api::collection::Layout;
+use api::version::{LATEST, PREVIOUS_RELEASE, RISES_AT_ONCE_MAX};
+use serde_json::Value;
+use tests::deadline::until;
+use tests::released::{self, V0_5};
+use tests::replicas::compare;
+use tests::workload::Workload;
+use tests::{Cluster, Node, Options, binary};
+
+use super::from_0_4::NEW_TXNS;
+use super::{
+    AS_OPERATOR, PROGRESS_MAX, READY_MAX, SIZE, coordination_requests, rolling_upgrade,
+    several_of_everything, upgrade_all_at_once,
+};
+use crate::backup::coordination::ok;
+
+const WAIT_MAX: Duration = Duration::from_secs(120);
+const QUOTA_BYTES: u64 = 1 << 30;
+/// A value of this size is stored as a blob.
+const BLOB: &[u8] = &[7; 8192];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rolling_upgrade_keeps_all_writes() {
+    let while_mixed = async |cluster: &mut Cluster| use_the_old_features(cluster).await;
+    let cluster = rolling_upgrade(V0_5, while_mixed).await;
+
+    assert_data_of_the_old_features(&cluster.library()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_all_at_once_keeps_all_data_and_deduplicates_old_requests() {
+    upgrade_all_at_once(V0_5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_goes_forward_back_and_forward_again_under_load() {
+    let old = released::binary(V0_5).await;
+    let old_rdbctl = released::rdbctl(V0_5).await;
+    let destination = tempfile::tempdir().unwrap();
+    let options = Options::default()
+        .nodes(3)
+        .small_snapshots()
+        .set("limits.request_timeout", "10s")
+        .set("backup.to", destination.path().to_str().unwrap())
+        .set("backup.every", "15s");
+    let mut cluster = Cluster::start_with(options.binary(&old)).await;
+    let load = Workload::start(cluster.clients(), "load", SIZE);
+
+    roll(&mut cluster, &binary::path(), &load, 0).await;
+    assert_releases(&cluster, env!("CARGO_PKG_VERSION")).await;
+    use_the_old_features(&cluster).await;
+    shrink_a_state(&cluster).await;
+    repair_a_state(cluster.node(1)).await;
+    move_a_shard(&cluster).await;
+    cluster.rdbctl_eventually("snapshot").await;
+    cluster.rdbctl_eventually(&format!("{AS_OPERATOR} backup manual.backup")).await;
+    let scheduled = copy_next_scheduled_backup(&cluster, destination.path()).await;
+    assert_eq!(cluster.overview().await.level, RISES_AT_ONCE_MAX);
+
+    let log_lengths: Vec<_> = cluster.nodes.iter().map(|node| node.log().len()).collect();
+    roll(&mut cluster, &old, &load, 1).await;
+    assert_releases(&cluster, PREVIOUS_RELEASE).await;
+    assert_data_of_the_old_features(&cluster.library()).await;
+    // The old release prunes by the policy files that this build wrote.
+    copy_next_scheduled_backup(&cluster, destination.path()).await;
+    for (node, length) in cluster.nodes.iter().zip(log_lengths) {
+        // A repair would hide a file that the old release cannot read.
+        assert!(!node.log()[length..].contains("damage"), "{}", &node.log()[length..]);
+        cluster.shell(&format!("{} inspect {} verify", old.display(), node.data.display())).ok();
+    }
+    cluster.shell(&format!("{} wait --for 2m", old_rdbctl.display())).ok();
+
+    roll(&mut cluster, &binary::path(), &load, 2).await;
+    assert_releases(&cluster, env!("CARGO_PKG_VERSION")).await;
+    cluster.rdbctl_eventually("cluster finish-upgrade").await;
+    cluster.wait_overview("the latest version", |overview| overview.level == LATEST).await;
+    load.wait_acknowledged(50, PROGRESS_MAX).await;
+    load.finish().await.verify(&cluster.clients()).await;
+    assert_data_of_the_old_features(&cluster.library()).await;
+    compare(&cluster).await;
+
+    // A second cluster could wait for this one's slot forever.
+    let manual = destination.path().join("manual");
+    fs::copy(cluster.root().join("manual.backup"), &manual).unwrap();
+    drop(cluster);
+    for file in [manual, scheduled] {
+        let options = Options::default().nodes(1).binary(&old).restored(&file, &[]);
+        assert_data_of_the_old_features(&Cluster::start_with(options).await.library()).await;
+    }
+}
+
+/// Restarts the nodes one by one with `program`. The node at index `killed` gets no clean stop.
+async fn roll(cluster: &mut Cluster, program: &Path, load: &Workload, killed: usize) {
+    for index in 0..cluster.nodes.len() {
+        load.wait_acknowledged(50, PROGRESS_MAX).await;
+        if index == killed {
+            cluster.node(index).kill();
+        } else {
+            cluster.node(index).terminate();
+        }
+        load.wait_acknowledged(50, PROGRESS_MAX).await;
+
+        cluster.nodes[index].command[0] = program.display().to_string();
+        cluster.node(index).start_ready(WAIT_MAX).await;
+        cluster.wait_led().await;
+    }
+    several_of_everything(cluster.node(killed), killed).await;
+}
+
+async fn assert_releases(cluster: &Cluster, expected: &str) {
+    for node in &cluster.nodes {
+        let status = node.client.page("/v1/status").await.unwrap().json();
+        assert_eq!(status["release"], expected, "{}", node.name);
+    }
+}
+
+async fn use_the_old_features(cluster: &Cluster) {
+    for (method, path, body) in coordination_requests() {
+        ok(cluster, method, &path, body).await;
+    }
+    for txn in NEW_TXNS {
+        ok(cluster, "POST", "/v1/txn/jobs", txn).await;
+    }
+
+    let client = cluster.library();
+    client.set_quota("jobs", Some(QUOTA_BYTES)).await.unwrap();
+    client.kv("jobs").put("blob", BLOB).await.unwrap();
+    // The harness sends no credentials, so anonymous clients keep their access.
+    cluster.operator().enable_auth(false, None).await.unwrap();
+}
+
+async fn assert_data_of_the_old_features(client: &client::Client) {
+    assert_eq!(client.collection("jobs").await.unwrap().quota.unwrap().max_bytes, QUOTA_BYTES);
+    assert_eq!(client.kv("jobs").get("blob").await.unwrap().unwrap().value, BLOB);
+    assert!(client.kv("kept-90").get("ttl").await.unwrap().is_some());
+    assert!(client.holder("jobs", "lock").await.unwrap().is_some());
+}
+
+/// Fills one group's state and frees it again, until some node has shrunk that file.
+async fn shrink_a_state(cluster: &Cluster) {
+    let client = cluster.library();
+    cluster.rdbctl_eventually("collections create large --ordered").await;
+    for key in 0..30 {
+        client.kv("large").put(key.to_string(), vec![b'v'; 1_000_000]).await.unwrap();
+    }
+    // Rows reach the file only with a checkpoint.
+    cluster.rdbctl_eventually("snapshot").await;
+    client.drop_collection("large").await.unwrap();
+
+    until("a shrink", WAIT_MAX, async || {
+        let has_shrunk = cluster.nodes.iter().any(|node| node.log().contains("shrank the state"));
+        has_shrunk.then_some(()).ok_or("no node has shrunk a state".to_owned())
+    })
+    .await;
+}
+
+async fn repair_a_state(node: &Node) {
+    node.terminate();
+    fs::write(node.state(1).join("data.mdb"), vec![0xAB; 16 << 10]).unwrap();
+    node.start_ready(WAIT_MAX).await;
+
+    until("a repair", WAIT_MAX, async || {
+        let log = node.log();
+        log.contains("repaired damage to the state").then_some(()).ok_or(log)
+    })
+    .await;
+    node.wait_ready(READY_MAX).await;
+}
+
+/// Moves the shard of the ordered collection at least once, wherever it is now.
+async fn move_a_shard(cluster: &Cluster) {
+    let shards = Layout::Ordered.shards("jobs");
+    for to in [1, 2] {
+        cluster.run_admin_op(AdminOp::Pin { shards, to }).await;
+    }
+}
+
+/// Waits for a scheduled backup of the current data, and returns a copy that is not pruned.
+async fn copy_next_scheduled_backup(cluster: &Cluster, destination: &Path) -> PathBuf {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    let name = until("a scheduled backup", WAIT_MAX, async || {
+        let response = cluster.node(0).client.page("/v1/backups").await.map_err(|none| none.why)?;
+        let backups: Value = response.json();
+        let newest = backups["nodes"].as_array().into_iter().flatten().find_map(|node| {
+            let taken = Duration::from_millis(node["last"]["taken_ms"].as_u64()?);
+            (taken > now).then(|| node["last"]["name"].as_str())?
+        });
+        newest.map(str::to_owned).ok_or_else(|| backups.to_string())
+    })
+    .await;
+
+    let copy = destination.join(format!("copy-{}", now.as_millis()));
+    fs::copy(destination.join(&cluster.cluster_id).join(name), &copy).unwrap();
+    copy
+}
