@@ -11,7 +11,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cli::optimization;
 use cli::progress::Progress;
+use client::Client;
 use load::{Plan, RunResult, Watch};
 use tokio::time::interval;
 
@@ -47,6 +49,10 @@ pub(super) async fn run(
         }
     }
 
+    if let Some(note) = optimization_note(client).await {
+        output::progress(*verbosity).note(&note);
+    }
+
     signals::catch();
     let mut target = Rows { client: client.clone(), collections: Vec::new() };
     let ran = async {
@@ -66,6 +72,18 @@ pub(super) async fn run(
     }
     let exit = if tally.failed() == 0 { Exit::Success } else { Exit::Unhealthy };
     Ok(Output { note, exit, ..report::render(bench, &ran, format).into() })
+}
+
+/// Returns a note if rdbctl or a node is unoptimized, because the results then mean little.
+async fn optimization_note(client: &Client) -> Option<String> {
+    let nodes = client.diagnose().await;
+    let has_slow_node = nodes.iter().any(|(_, diagnostics)| diagnostics.unoptimized);
+    match (optimization::IS_OFF, has_slow_node) {
+        (true, true) => Some(optimization::note("rdbctl and the nodes")),
+        (true, false) => Some(optimization::note("rdbctl")),
+        (false, true) => Some(optimization::note("the nodes")),
+        (false, false) => None,
+    }
 }
 
 /// Creates the collections. Even after a failure, `target` lists those that were created.

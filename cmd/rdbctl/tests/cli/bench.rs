@@ -12,11 +12,16 @@ fn bench(servers: &Servers, flags: &[&str]) -> (i32, String, String) {
     ran(&[&args[..], flags].concat(), b"")
 }
 
+/// All that a successful run prints to stderr. The fake nodes count as optimized.
+fn optimization_note() -> String {
+    if cli::optimization::IS_OFF { cli::optimization::note("rdbctl") + "\n" } else { String::new() }
+}
+
 #[test]
 fn a_bench_counts_its_calls_and_leaves_nothing() {
     let servers = Servers::open(2);
     let (code, out, err) = bench(&servers, &[]);
-    assert_eq!((code, &*err), (0, ""), "{out}");
+    assert_eq!((code, err), (0, optimization_note()), "{out}");
     let json: Value = serde_json::from_str(&out).unwrap();
     for action in ["put", "get"] {
         let calls = &json["calls"][action];
@@ -91,7 +96,7 @@ fn every_workload_runs_in_the_requested_number_of_collections() {
     let servers = Servers::open(1);
     for workload in ["append", "range"] {
         let (code, out, err) = bench(&servers, &["--workload", workload, "--collections", "2"]);
-        assert_eq!((code, &*err), (0, ""), "{out}");
+        assert_eq!((code, err), (0, optimization_note()), "{out}");
         let json: Value = serde_json::from_str(&out).unwrap();
         assert!(json["calls"][workload]["ok"].as_u64().unwrap() > 0, "{out}");
         assert!(!servers.fake.has_collection("rdb-bench-2"));
@@ -104,7 +109,7 @@ fn every_workload_runs_in_the_requested_number_of_collections() {
 fn at_a_fixed_rate_there_are_as_many_calls_as_were_due() {
     let servers = Servers::open(1);
     let (code, out, err) = bench(&servers, &["--rate", "100", "--workload", "get"]);
-    assert_eq!((code, &*err), (0, ""), "{out}");
+    assert_eq!((code, err), (0, optimization_note()), "{out}");
     let json: Value = serde_json::from_str(&out).unwrap();
     let number = |of: &Value| of.as_u64().unwrap();
     assert_eq!(number(&json["calls"]["get"]["ok"]) + number(&json["missed"]), 100, "{out}");
