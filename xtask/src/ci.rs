@@ -3,6 +3,7 @@
 //! A failed step does not stop the others, so one run shows everything that needs repair.
 
 mod commit;
+mod plan;
 pub(crate) mod release;
 mod runner;
 mod selection;
@@ -13,7 +14,8 @@ use std::path::Path;
 
 use crate::setup;
 use commit::Commit;
-use runner::{Finished, Outcome, Runner};
+use plan::Plan;
+use runner::{Outcome, Runner};
 use selection::Selection;
 use step::{Lane, Step, When};
 use steps::STEPS;
@@ -23,18 +25,32 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<bool, String> {
     let selection = Selection::parse(arguments)?;
     let commit = Commit::read(root)?;
     let changed = commit.changed_files(root, selection.since.as_deref())?;
-    let chosen = selection.steps(commit.day(), &changed);
-    if selection.list {
-        chosen.iter().for_each(|step| println!("{}", step.name));
+    let Selection { spent, setup, list, .. } = selection;
+    let plan = Plan { selection, day: commit.day(), changed };
+    let required = plan.required();
+
+    if list {
+        let optional = plan.optional(spent + plan::usual_time(&required));
+        required.iter().chain(&optional).for_each(|step| println!("{}", step.name));
         return Ok(true);
     }
 
-    let runner = Runner::new(root, &commit)?.starting_within(selection.start_within);
-    let finished = run_steps(runner, &chosen);
-    let waiting = STEPS.iter().filter(|step| step.takes_turns());
-    let waiting: Vec<_> = waiting.filter(|step| !chosen.contains(step)).collect();
-    if selection.named.is_empty() && !waiting.is_empty() {
-        println!("not in this run: {}; `--all` adds them", names(&waiting));
+    let runner = Runner::new(root, &commit)?;
+    let run_part = |steps: &[&Step]| {
+        run_steps(&runner, steps, || {
+            // A step whose tools are missing fails, so the run can go on.
+            if setup && let Err(why) = install_tools_of(root, steps) {
+                eprintln!("setup: {why}");
+            }
+        });
+    };
+    run_part(&required);
+    let optional = plan.optional(spent + runner.elapsed());
+    run_part(&optional);
+
+    let finished = runner.summarize();
+    for line in plan.left_out(&[required, optional].concat()) {
+        println!("{line}");
     }
     Ok(!finished.iter().any(|step| matches!(step.outcome, Outcome::Failed(_))))
 }
@@ -45,17 +61,20 @@ pub(crate) fn install_tools(root: &Path, step_names: &[&str]) -> Result<(), Stri
     if chosen.is_empty() {
         chosen.extend(STEPS);
     }
+    install_tools_of(root, &chosen)?;
+    println!("setup: the tools are installed");
+    Ok(())
+}
 
+fn install_tools_of(root: &Path, steps: &[&Step]) -> Result<(), String> {
     let mut toolsets = Vec::new();
-    for step in chosen {
+    for step in steps {
         match step.unmet_need(root) {
             Some(need) => println!("setup skips the step {}, which needs {need}", step.name),
             None => toolsets.extend(step.tools),
         }
     }
-    setup::install(root, &toolsets)?;
-    println!("setup: the tools are installed");
-    Ok(())
+    setup::install(root, &toolsets)
 }
 
 /// Prints what `ci --all` checks in addition to the basic tests.
@@ -66,22 +85,22 @@ pub(crate) fn print_other_steps() {
     }
 }
 
-/// Runs the steps in their lanes, and prints a table of their results.
-fn run_steps(runner: Runner, steps: &[&Step]) -> Vec<Finished> {
+/// Runs the steps in their lanes. `setup` runs before all steps that need tools.
+fn run_steps(runner: &Runner, steps: &[&Step], setup: impl FnOnce()) {
     let run_lane = |lane| {
-        let mut steps: Vec<_> = steps.iter().filter(|step| step.lane == lane).collect();
-        // The steps of every run go first, because the others may run out of time.
-        steps.sort_by_key(|step| step.takes_turns());
-        steps.into_iter().for_each(|step| runner.run(step));
+        steps.iter().filter(|step| step.lane == lane).for_each(|step| runner.run(step));
     };
 
-    run_lane(Lane::First);
     std::thread::scope(|scope| {
+        // Setup mostly waits for downloads, so the build runs beside it.
+        let first = scope.spawn(|| run_lane(Lane::First));
+        setup();
         scope.spawn(|| run_lane(Lane::Lints));
+        first.join().expect("a step reports its failure as its outcome");
+
         scope.spawn(|| run_lane(Lane::Simulations));
         run_lane(Lane::Clusters);
     });
-    runner.summarize()
 }
 
 fn names(steps: &[&Step]) -> String {

@@ -40,9 +40,10 @@ const USAGE: &str = "usage: cargo xtask <command>
   test --profile SUITE [FLAG...]
          run a suite of .config/nextest.toml, such as cluster; takes the flags of cargo-nextest
   setup [STEP...]
-         install the tools of all steps of CI, or of the named ones; no other command installs any
-  ci [STEP...] [--all] [--skip STEP] [--since COMMIT] [--start-within SECONDS] [--list]
-         run the steps of CI that are due, all of them, or the named ones, such as clippy
+         install the tools of all steps of CI, or of the named ones
+  ci [STEP...] [--all] [--skip STEP] [--since COMMIT] [--spent SECONDS] [--setup] [--list]
+         run the steps of CI that are due and fit its time, all of them, or the named ones, such as
+         clippy; --spent counts as time that has passed, and --setup runs setup for these steps
   release-check [STEP...]
          run all steps that have not yet passed on this commit, or the named ones; also builds the
          shipped programs and image, and fails if a step is skipped
@@ -120,10 +121,7 @@ fn run(root: &Path, command: &str, arguments: &[&str]) -> Option<Result<bool, St
         "setup" => ci::install_tools(root, arguments).map(|()| true),
         "ci" => ci::run(root, arguments),
         "release-check" => ci::release::check(root, arguments),
-        "build" => {
-            let programs = [PRODUCT, &["sim", "chaos", "crashes"]].concat();
-            Build::Optimized.compile(root, &programs).map(|_| true)
-        }
+        "build" => Build::Optimized.compile(root, PRODUCT).map(|_| true),
         "fix" => Ok(cargo::fix(root)),
         "tidy" => Ok(report("tidy", tidy::check(root))),
         "package" => package::PackagePlan::parse(owned)?.run(root),

@@ -25,7 +25,8 @@ pub(crate) fn check(root: &Path, step_names: &[&str]) -> Result<bool, String> {
 
     let chosen = if named.is_empty() { remaining(&records) } else { named };
     let runner = Runner::new(root, &commit)?.recording_in(&records);
-    let finished = run_steps(runner, &selection::with_build(&chosen));
+    run_steps(&runner, &selection::with_build(&chosen), || ());
+    let finished = runner.summarize();
 
     let afterwards = Commit::read(root)?;
     if afterwards.is_modified || afterwards.id != commit.id {

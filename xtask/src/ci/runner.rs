@@ -60,7 +60,6 @@ pub(super) struct Runner {
     records: Option<PathBuf>,
     environment: Vec<(&'static str, String)>,
     start: Instant,
-    start_within: Option<Duration>,
     /// Also keeps the reports of two steps from interleaving.
     finished: Mutex<Vec<Finished>>,
 }
@@ -84,15 +83,7 @@ impl Runner {
         fs::create_dir_all(&logs).map_err(|error| format!("create {}: {error}", logs.display()))?;
         let root = root.to_owned();
         let start = Instant::now();
-        Ok(Self {
-            root,
-            logs,
-            records: None,
-            environment,
-            start,
-            start_within: None,
-            finished: Mutex::default(),
-        })
+        Ok(Self { root, logs, records: None, environment, start, finished: Mutex::default() })
     }
 
     /// Keeps the output of each step that passes in this folder, under the step's name.
@@ -100,9 +91,9 @@ impl Runner {
         Self { records: Some(folder.to_owned()), ..self }
     }
 
-    /// Skips the steps that take turns once this much time has passed.
-    pub(super) fn starting_within(self, start_within: Option<Duration>) -> Self {
-        Self { start_within, ..self }
+    /// Returns the time since the run began.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.start.elapsed()
     }
 
     /// Runs a step to its end, and prints its result and the end of its output.
@@ -144,11 +135,6 @@ impl Runner {
         let output = File::create(log)?;
         if let Some(need) = step.unmet_need(&self.root) {
             return Ok(Outcome::Skipped(format!("{NOT_TESTED}: it needs {need}")));
-        }
-        let is_late = self.start_within.is_some_and(|limit| self.start.elapsed() >= limit);
-        if is_late && step.takes_turns() {
-            let command = format!("cargo xtask ci {}", step.name);
-            return Ok(Outcome::Skipped(format!("{NOT_TESTED}: out of time; run `{command}`")));
         }
         setup::require(&self.root, step.tools).map_err(io::Error::other)?;
 
@@ -209,20 +195,6 @@ mod tests {
         assert!(matches!(run("false", "true"), (Outcome::Failed(_), None)));
         assert!(matches!(run("false", "false"), (Outcome::Skipped(_), None)));
         assert!(matches!(run("echo a part is NOT TESTED", "true"), (Outcome::Skipped(_), None)));
-        fs::remove_dir_all(folder).unwrap();
-    }
-
-    #[test]
-    fn a_late_run_skips_only_the_steps_that_take_turns() {
-        let folder = std::env::temp_dir().join(format!("rdb-ci-late-{}", std::process::id()));
-        let runner = Runner::with(&folder, folder.clone(), Vec::new()).unwrap();
-        let runner = runner.starting_within(Some(Duration::ZERO));
-
-        runner.run(&Step::new(Lane::First, "always", "false"));
-        runner.run(&Step::new(Lane::First, "sometimes", "false").in_turn(0, &[]));
-
-        let outcomes = Vec::from_iter(runner.summarize().into_iter().map(|step| step.outcome));
-        assert!(matches!(outcomes[..], [Outcome::Failed(_), Outcome::Skipped(_)]));
         fs::remove_dir_all(folder).unwrap();
     }
 }

@@ -7,7 +7,7 @@ use crate::setup::Toolset;
 
 /// The number of days within which every step of CI has its turn. It is not a week, or some steps
 /// would always fall on a weekend without commits.
-pub(super) const TURNS: u64 = 8;
+pub(super) const TURNS: u64 = 12;
 
 /// One shell command.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,22 +19,30 @@ pub(super) struct Step {
     pub command: &'static str,
     /// A step that takes longer is taken to hang, and fails.
     pub timeout_minutes: u32,
+    /// The usual time on two cores of 2 GHz, which decides whether the step fits into a run.
+    pub minutes: u64,
     pub when: When,
+    /// A change to a path with one of these prefixes runs the step, whatever the time.
+    pub required_by: &'static [&'static str],
+    /// The files that few other steps check. After a change to one, the step goes first.
+    pub own_files: &'static [&'static str],
+    /// The other files whose change can make the step fail.
+    pub affected_by: &'static [&'static str],
     /// The step fails if `cargo xtask setup` has not installed these.
     pub tools: &'static [Toolset],
     /// The step is skipped on a machine that lacks this.
     pub need: Option<Need>,
 }
 
-/// A sequence of steps. After the first lane, the others run side by side.
+/// A sequence of steps. The lanes run side by side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Runs alone.
+    /// Builds what other steps need, so the clusters and the simulations wait for it.
     First,
     /// The steps with real processes. Their loads take all CPU time that they can get, so two of
     /// them take longer side by side than one after the other.
     Clusters,
-    /// Runs on CPU time that the clusters leave idle.
+    /// Runs on CPU time that the other lanes leave idle.
     Lints,
     /// Runs on idle CPU time too.
     Simulations,
@@ -44,11 +52,10 @@ pub(super) enum Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum When {
     Always,
-    /// On one of [`TURNS`] days, and after a change to a path with one of these prefixes.
-    InTurn {
-        turn: u64,
-        paths: &'static [&'static str],
-    },
+    /// On this one of [`TURNS`] days, and after a change that can affect the step.
+    InTurn(u64),
+    /// Only before a step that needs it.
+    OnDemand,
     /// Only the release check.
     Release,
 }
@@ -68,8 +75,20 @@ impl Step {
             Lane::First | Lane::Lints | Lane::Simulations => 90,
             Lane::Clusters => 30,
         };
-        let when = When::Always;
-        Self { name, about: "", lane, command, timeout_minutes, when, tools: &[], need: None }
+        Self {
+            name,
+            about: "",
+            lane,
+            command,
+            timeout_minutes,
+            minutes: 0,
+            when: When::Always,
+            required_by: &[],
+            own_files: &[],
+            affected_by: &[],
+            tools: &[],
+            need: None,
+        }
     }
 
     pub(super) const fn about(self, about: &'static str) -> Self {
@@ -88,17 +107,37 @@ impl Step {
         Self { need: Some(need), ..self }
     }
 
-    pub(super) const fn in_turn(self, turn: u64, paths: &'static [&'static str]) -> Self {
-        Self { when: When::InTurn { turn, paths }, ..self }
+    pub(super) const fn minutes(self, minutes: u64) -> Self {
+        Self { minutes, ..self }
+    }
+
+    pub(super) const fn in_turn(self, turn: u64) -> Self {
+        Self { when: When::InTurn(turn), ..self }
+    }
+
+    pub(super) const fn required_by(self, required_by: &'static [&'static str]) -> Self {
+        Self { required_by, ..self }
+    }
+
+    pub(super) const fn own_files(self, own_files: &'static [&'static str]) -> Self {
+        Self { own_files, ..self }
+    }
+
+    pub(super) const fn affected_by(self, affected_by: &'static [&'static str]) -> Self {
+        Self { affected_by, ..self }
+    }
+
+    pub(super) const fn on_demand(self) -> Self {
+        Self { when: When::OnDemand, ..self }
     }
 
     pub(super) const fn for_release(self) -> Self {
         Self { when: When::Release, timeout_minutes: 120, ..self }
     }
 
-    /// Whether only some runs of CI include the step.
-    pub(super) fn takes_turns(&self) -> bool {
-        matches!(self.when, When::InTurn { .. })
+    /// Whether the step starts the optimized programs, or links the same crates.
+    pub(super) fn needs_build(&self) -> bool {
+        matches!(self.lane, Lane::Clusters | Lane::Simulations)
     }
 
     /// Returns what this machine lacks to run the step, if anything.
