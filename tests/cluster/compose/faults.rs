@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, process};
 
 use tests::compose::{Compose, printed};
@@ -74,9 +74,9 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, coverage: Covera
     let long = tokio::spawn(put_long_values(client, Arc::clone(&restarted), Arc::clone(&watch)));
     let stopped = if is_full { (0..NODES).collect() } else { vec![compose.leader(1).await] };
     for n in stopped {
-        let start = Instant::now();
         compose.docker(&["stop", &compose.node(n)]);
-        assert!(start.elapsed() < Duration::from_secs(10), "stopped in {:?}", start.elapsed());
+        let log = compose.docker_logs(&compose.node(n));
+        assert!(!log.contains("draining timed out"), "{log}");
         let exit = ["inspect", "--format", "{{.State.ExitCode}}", &compose.node(n)];
         assert_eq!(compose.docker(&exit).trim(), "0", "a graceful stop must exit with 0");
         load.wait_acknowledged(100, PROGRESS_MAX).await;
