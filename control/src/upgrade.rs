@@ -6,7 +6,7 @@
 //! through, and so nothing has to be converted back.
 //!
 //! Each node measures the wait in memory, and the meta group's leader acts on its own measurement.
-//! A restart begins the wait again, which can only keep the way back open for longer.
+//! A restart begins that node's wait again, which can only keep the way back open for longer.
 //!
 //! # Invariants
 //!

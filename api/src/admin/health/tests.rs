@@ -255,7 +255,7 @@ fn a_stalled_voter_is_named_and_is_no_spare_unless_all_voters_wait() {
 }
 
 #[test]
-fn an_open_upgrade_is_a_notice_with_the_time_of_the_meta_leader() {
+fn an_open_upgrade_is_a_notice_with_the_earliest_time_of_any_node() {
     let response = |node_id, finishes_ms| {
         let mut cluster = Fixture::new("---", &[0, 1, 2]);
         let previous_release = "0.5.0".to_owned();
@@ -268,7 +268,7 @@ fn an_open_upgrade_is_a_notice_with_the_time_of_the_meta_leader() {
         notices(&report).remove(0).message
     };
 
-    let all = vec![response(1, None), response(0, Some(60_500)), response(2, None)];
+    let all = vec![response(0, Some(120_000)), response(1, Some(60_500)), response(2, None)];
     assert!(message(all).contains("back to 0.5.0 until about 1970-01-01T00:01:00"));
     assert!(message(vec![response(1, None)]).contains("until you finish the upgrade"));
 }

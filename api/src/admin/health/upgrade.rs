@@ -3,16 +3,12 @@
 use super::Notice;
 use super::problem::ClusterProblem;
 use super::report::{EndpointResponse, Report};
-use crate::GroupId;
 use crate::auth::audit::time_text;
 
 impl Report {
     /// Adds what the nodes that have the current cluster version know about the upgrade.
     pub(super) fn add_upgrade(&mut self, responses: &[EndpointResponse]) {
-        let meta_group = self.groups.iter().find(|group| group.gid == GroupId::META.0);
-        let meta_leader = meta_group.and_then(|group| group.leader.as_ref());
-
-        let mut has_leaders_wait = false;
+        let mut waits = Vec::new();
         for EndpointResponse { status, diagnostics, .. } in responses {
             let Ok(status) = status else { continue };
             let cluster_version = status.cluster.as_ref().map(|overview| overview.level);
@@ -22,14 +18,12 @@ impl Report {
             }
 
             self.obsolete_nodes.extend(diagnostics.obsolete_nodes.iter().cloned());
-            // Every node measures the wait, but only the meta group's leader ends it.
-            if Some(&status.node) == meta_leader {
-                self.open_upgrade.clone_from(&diagnostics.open_upgrade);
-                has_leaders_wait = true;
-            } else if !has_leaders_wait && self.open_upgrade.is_none() {
-                self.open_upgrade.clone_from(&diagnostics.open_upgrade);
-            }
+            waits.extend(&diagnostics.open_upgrade);
         }
+
+        // Any node may become the meta group's leader, and then acts on its own wait.
+        let earliest = waits.into_iter().min_by_key(|wait| wait.finishes_ms.unwrap_or(u64::MAX));
+        self.open_upgrade = earliest.cloned();
     }
 }
 
