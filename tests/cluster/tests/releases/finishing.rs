@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use api::cluster::WarningCode;
+use api::cluster::{Overview, WarningCode};
 use api::version::{LATEST, NUMBER_AND_PUSH};
 use serde_json::{Value, json};
 use tests::deadline::until;
@@ -140,7 +140,7 @@ async fn new_features_wait_for_the_command_and_then_work_through_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_version_waits_for_an_old_or_silent_node_and_then_rises_by_itself() {
+async fn the_version_waits_for_an_old_node_and_then_rises_by_itself() {
     let cluster = old_cluster().await;
     let short = new_release(&format!("{}s", SHORT_WAIT.as_secs()));
     let last = cluster.node(2);
@@ -156,6 +156,42 @@ async fn the_version_waits_for_an_old_or_silent_node_and_then_rises_by_itself() 
     cluster.shell(&finish).fails(6, &last.name);
 
     last.start_through(&short);
+    wait_for_latest_version(&cluster).await;
+}
+
+/// Returns a cluster whose last node died while all nodes were waiting, and that wait's length.
+async fn lose_a_node_during_the_wait() -> (Cluster, Duration) {
+    // On a busy machine, a short wait can end before the death is noticed.
+    for seconds in [10, 30, 90] {
+        let cluster = old_cluster().await;
+        restart_as(&cluster.nodes, &new_release(&format!("{seconds}s"))).await;
+        for node in &cluster.nodes {
+            until("the start of the wait", WAIT_MAX, async || {
+                let status = node.client.page("/v1/status").await.map_err(|none| none.why)?.json();
+                let has_begun =
+                    status["open_upgrade"].is_object() || status["cluster"]["level"] == LATEST;
+                if has_begun { Ok(()) } else { Err(status.to_string()) }
+            })
+            .await;
+        }
+
+        cluster.node(2).kill();
+        let has_noticed = |overview: &Overview| overview.nodes.iter().any(|node| !node.reachable);
+        if cluster.wait_overview("an unreachable node", has_noticed).await.level == OLD_VERSION {
+            return (cluster, Duration::from_secs(seconds));
+        }
+    }
+    panic!("the version rose in every attempt");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_version_waits_for_an_upgraded_node_that_is_down_when_the_time_has_passed() {
+    let (cluster, wait) = lose_a_node_during_the_wait().await;
+
+    sleep(wait).await;
+    assert_version_stays(&cluster).await;
+
+    cluster.node(2).start_through(&new_release("0s"));
     wait_for_latest_version(&cluster).await;
 }
 

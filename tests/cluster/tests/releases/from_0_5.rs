@@ -145,6 +145,11 @@ async fn assert_data_of_the_old_features(client: &client::Client) {
 
 /// Fills one group's state and frees it again, until some node has shrunk that file.
 async fn shrink_a_state(cluster: &Cluster) {
+    let shrinks = || -> usize {
+        cluster.nodes.iter().map(|node| node.log().matches("shrank the state").count()).sum()
+    };
+    let shrinks_before = shrinks();
+
     let client = cluster.library();
     cluster.rdbctl_eventually("collections create large --ordered").await;
     for key in 0..30 {
@@ -155,8 +160,7 @@ async fn shrink_a_state(cluster: &Cluster) {
     client.drop_collection("large").await.unwrap();
 
     until("a shrink", WAIT_MAX, async || {
-        let has_shrunk = cluster.nodes.iter().any(|node| node.log().contains("shrank the state"));
-        has_shrunk.then_some(()).ok_or("no node has shrunk a state".to_owned())
+        (shrinks() > shrinks_before).then_some(()).ok_or("no node has shrunk a state".to_owned())
     })
     .await;
 }
