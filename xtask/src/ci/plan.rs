@@ -36,9 +36,14 @@ pub(super) struct Plan {
 impl Plan {
     /// Returns the steps that run whatever the time.
     pub(super) fn required(&self) -> Vec<&'static Step> {
+        // Without a base, the changed files are a guess, on which a required step must not depend.
+        let may_have_changed = |prefixes: &[&str]| match self.selection.since {
+            Some(_) => self.has_changed(prefixes),
+            None => !prefixes.is_empty(),
+        };
         let is_required = |step: &&Step| match step.when {
             When::Always => true,
-            When::InTurn(_) => self.selection.all || self.has_changed(step.required_by),
+            When::InTurn(_) => self.selection.all || may_have_changed(step.required_by),
             When::OnDemand | When::Release => false,
         };
 
@@ -140,6 +145,7 @@ mod tests {
     use super::*;
 
     const SERVER_FILE: &str = "raft/src/lib.rs";
+    const SINCE: &str = "--since HEAD^";
 
     fn plan(line: &str, day: u64, changed: &str) -> Plan {
         let arguments: Vec<_> = line.split_whitespace().collect();
@@ -175,13 +181,20 @@ mod tests {
     #[test]
     fn a_change_to_a_server_crate_requires_the_cluster_and_upgrade_tests() {
         let always = BTreeSet::from(["test", "fmt", "tidy", "clippy"]);
-        assert_eq!(names(&plan("", 0, "LICENSE").required()), always);
+        assert_eq!(names(&plan(SINCE, 0, "LICENSE").required()), always);
 
         let folders = ["api", "raft", "state", "wal", "control", "server", "lib/disk", "cmd/rdb"];
         for folder in folders {
-            let required = names(&plan("", 0, &format!("{folder}/src/lib.rs")).required());
+            let required = names(&plan(SINCE, 0, &format!("{folder}/src/lib.rs")).required());
             assert!(required.is_superset(&(&always | &["cluster", "upgrade"].into())), "{folder}");
         }
+    }
+
+    #[test]
+    fn without_a_base_every_step_runs_that_a_change_could_require() {
+        let required = names(&plan("", 0, "LICENSE").required());
+        assert!(required.is_superset(&["cluster", "upgrade", "python-lint", "deny"].into()));
+        assert!(!required.contains("chaos"));
     }
 
     #[test]
@@ -199,14 +212,14 @@ mod tests {
     #[test]
     fn a_change_to_its_own_files_runs_a_step_out_of_turn() {
         for day in 0..TURNS {
-            let run = usual_run(&plan("", day, "deploy/helm/rdb/values.yaml"));
+            let run = usual_run(&plan(SINCE, day, "deploy/helm/rdb/values.yaml"));
             assert!(names(&run).contains("helm"), "day {day}");
         }
     }
 
     #[test]
     fn affected_steps_fill_the_usual_time_and_the_others_are_named() {
-        let plan = plan("", 0, SERVER_FILE);
+        let plan = plan(SINCE, 0, SERVER_FILE);
         let early = plan.optional(minutes(20));
         let late = plan.optional(minutes(USUAL_MINUTES));
 
