@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::selection::{Selection, with_build};
 use super::step::{Step, TURNS, When};
-use super::steps::STEPS;
+use super::steps::{HARNESS, STEPS};
 
 /// A step that a change can affect runs if the run then ends within this time.
 const USUAL_MINUTES: u64 = 50;
@@ -114,7 +114,8 @@ impl Plan {
         } else if self.days_until_turn(step) == Some(0) {
             Some(Reason::Turn)
         } else {
-            self.has_changed(step.affected_by).then_some(Reason::Affected)
+            let has_new_harness = step.needs_build() && self.has_changed(HARNESS);
+            (has_new_harness || self.has_changed(step.affected_by)).then_some(Reason::Affected)
         }
     }
 
@@ -233,9 +234,20 @@ mod tests {
     }
 
     #[test]
+    fn a_change_to_the_harness_affects_the_steps_that_start_nodes() {
+        for changed in ["tests/cluster/src/compose.rs", "deploy/lib.sh", ".config/nextest.toml"] {
+            let lines = plan(SINCE, 0, changed).left_out(&[]);
+            assert!(
+                lines[0].contains(" container-upgrade") && lines[0].contains(" s3"),
+                "{lines:?}"
+            );
+        }
+    }
+
+    #[test]
     fn every_watched_path_exists() {
         for step in STEPS {
-            for path in [step.required_by, step.own_files, step.affected_by].concat() {
+            for path in [step.required_by, step.own_files, step.affected_by, HARNESS].concat() {
                 let (folder, start) = path.rsplit_once('/').unwrap_or(("", path));
                 let entries = crate::tree::root().join(folder).read_dir().expect(path);
                 let mut files = entries.map(|entry| entry.unwrap().file_name());

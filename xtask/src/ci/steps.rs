@@ -38,6 +38,10 @@ const PRODUCT: &[&str] = &[
 /// The crates that run in the simulation.
 const SIMULATED: &[&str] = &["api/", "control/", "lib/", "raft/", "state/", "wal/", "Cargo."];
 
+/// The files that build, start and check nodes. They can affect every step that runs the programs.
+pub(super) const HARNESS: &[&str] =
+    &[".config/", "deploy/", "generateCerts.sh", "startupDev.sh", "stopDev.sh", "tests/", "xtask/"];
+
 /// The files that decide which crates a build has. A crate's new dependency changes the lock file.
 const DEPENDENCIES: &[&str] = &["Cargo.", ".cargo/", "deny.toml", "tests/features/"];
 
@@ -60,7 +64,7 @@ pub(super) const STEPS: &[Step] = &[
         .required_by(PRODUCT)
         // Its tests run the manual, and the shipped configurations.
         .own_files(&["tests/cluster/", "README.md", "docs/guides/", "docs/operations/"])
-        .affected_by(&["docs/reference/", "deploy/", "generateCerts.sh", "Makefile"]),
+        .affected_by(&["docs/reference/", "Makefile"]),
     // The limits allow for building the releases from the repository's history.
     Step::new(Clusters, "upgrade", "cargo xtask test --profile upgrade")
         .about("the upgrade from the previous release, and the way back")
@@ -132,7 +136,14 @@ pub(super) const STEPS: &[Step] = &[
     .needing(ENGINE)
     .minutes(8)
     .in_turn(2)
-    .own_files(&["startupDev.sh", "stopDev.sh", "deploy/docker-", "deploy/Dockerfile"])
+    .own_files(&[
+        "startupDev.sh",
+        "stopDev.sh",
+        "deploy/docker-",
+        "deploy/Dockerfile",
+        "docs/operations/",
+        "tests/cluster/compose/",
+    ])
     .affected_by(PRODUCT),
     Step::new(Clusters, "container-backups", "cargo xtask test --profile containers backups::")
         .about("backups and recovery in containers")
@@ -233,7 +244,7 @@ pub(super) const STEPS: &[Step] = &[
         .timeout_minutes(60)
         .minutes(5)
         .in_turn(7)
-        .own_files(&["deploy/helm/", "tests/kubernetes/", UPGRADE_PAGE])
+        .own_files(&["deploy/helm/", "tests/kubernetes/", UPGRADE_PAGE, ".ci/old-release"])
         .affected_by(PRODUCT),
     Step::new(Clusters, "overload", "cargo xtask overload --short --seconds 40")
         .about("that one role's overload spares another role")
@@ -254,7 +265,8 @@ pub(super) const STEPS: &[Step] = &[
         .about("dependencies and their licenses")
         .tools(&[Toolset::Deny])
         .in_turn(6)
-        .required_by(DEPENDENCIES),
+        .required_by(DEPENDENCIES)
+        .affected_by(PRODUCT),
     Step::new(Lints, "install", ".ci/check-install")
         .about("that `cargo install` resolves")
         .in_turn(6)
@@ -264,7 +276,8 @@ pub(super) const STEPS: &[Step] = &[
         .about("that builds share their dependencies")
         .in_turn(6)
         .required_by(DEPENDENCIES)
-        .own_files(&[".ci/check-sharing"]),
+        .own_files(&[".ci/check-sharing"])
+        .affected_by(PRODUCT),
     Step::new(Lints, "shellcheck", SHELLCHECK)
         .about("lints of CI's scripts")
         .tools(&[Toolset::Shellcheck])
