@@ -7,6 +7,7 @@ pub const IS_OFF: bool = cfg!(unoptimized);
 pub fn note(programs: &str) -> String {
     format!(
         "note: the build of {programs} is unoptimized, and several times slower than a release;\n  \
-         `cargo build --release --bin rdb --bin rdbctl` puts fast programs in target/release"
+         `cargo build --release --bin rdb --bin rdbctl` puts fast programs in target/release,\n  \
+         and `RDB_PROFILE=dist ./startupDev.sh` in the containers"
     )
 }
