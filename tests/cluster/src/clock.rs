@@ -83,7 +83,8 @@ async fn probe_disk(file: &mut File) -> std::io::Result<()> {
 /// must not be able to hide a delay by stopping the clock.
 async fn probe_nodes(clients: &[Client]) {
     let mut probes = JoinSet::new();
-    for client in clients.iter().cloned() {
+    for client in clients {
+        let client = client.clone();
         probes.spawn(async move {
             let _may_be_down = client.request("GET", "/livez", "").await;
         });
