@@ -21,11 +21,10 @@ async fn the_drill_restores_every_row_from_the_bucket_alone() {
     symlink(cluster.directory(), place.join("rdb-dev")).unwrap();
     let page = readme::page("docs/operations/install.md");
     let functions = Vec::from_iter(page.lines().filter(|line| line.contains("() { "))).join("\n");
-    let replacements = [
-        ("s3://my-bucket/drill".to_owned(), server.url("drill")),
-        ("age-keygen".to_owned(), s3::program("age-keygen").display().to_string()),
-    ];
-    let lines = readme::manual("```sh drill", &replacements);
+    let drill = readme::page("docs/internals/testing.md")
+        .replace("s3://my-bucket/drill", &server.url("drill"))
+        .replace("age-keygen", &s3::program("age-keygen").display().to_string());
+    let lines = readme::parse(&drill, "```sh drill");
     assert!(lines.len() > 10, "{lines:?}");
     let mut shell = shell::program(&place, "timeout");
     shell.args(["300", "bash", "-o", "pipefail"]);
