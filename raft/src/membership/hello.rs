@@ -324,7 +324,8 @@ impl Node {
             traffic.failed_hellos.add();
         }
 
-        peer.contact.responded(accepted);
+        let cluster_version = cluster.map_or(0, |cluster| cluster.topology().cluster_version);
+        peer.contact.responded(accepted, cluster_version);
         hello
     }
 }

@@ -47,14 +47,20 @@ impl Contact {
     }
 
     /// Records the peer's response to a hello, or `None` if it did not respond.
-    pub(crate) fn responded(&self, response: Option<&HelloResponse>) {
+    ///
+    /// A peer that does not support the `cluster_version` can take no part, so its response does
+    /// not end its [silence](Self::silence), and it is replaced like a dead node.
+    pub(crate) fn responded(&self, response: Option<&HelloResponse>, cluster_version: u32) {
         let mut history = self.history.lock();
         history.response = response.cloned().map(Arc::new);
         let Some(hello) = response else { return };
         history.last_response = history.response.clone();
         history.etcd_stores.clone_from(&hello.etcd_stores);
-        let incarnation = Incarnation::try_from(&*hello.incarnation);
-        history.responded.extend(incarnation.map(|incarnation| (incarnation, Instant::now())));
+        if hello.level >= cluster_version
+            && let Ok(incarnation) = Incarnation::try_from(&*hello.incarnation)
+        {
+            history.responded.insert(incarnation, Instant::now());
+        }
         if hello.state() == State::Empty {
             history.version = None;
         }

@@ -258,3 +258,22 @@ async fn a_node_that_goes_back_too_late_is_named_and_recovers_when_upgraded_agai
     cluster.shell("rdbctl wait --for 2m").ok();
     load.finish().await.verify(&cluster.clients()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_goes_back_too_late_and_keeps_running_is_replaced() {
+    let cluster = Cluster::start_with(Options::default().nodes(4).replicas(3)).await;
+    cluster.wait_idle().await;
+    let late = cluster.holder(&[1]).await;
+
+    late.terminate();
+    late.start_through(&old_release());
+    wait_until_status_names_as_too_old(&cluster, late).await;
+    cluster.rdbctl_eventually("cluster set replace_after=5s --no-wait").await;
+
+    until("its replacement", WAIT_MAX, async || {
+        let voters = Vec::from_iter(cluster.voters(1).await.into_iter().map(|node| &node.name));
+        let is_replaced = voters.len() == 3 && !voters.contains(&&late.name);
+        if is_replaced { Ok(()) } else { Err(format!("{voters:?}")) }
+    })
+    .await;
+}
