@@ -29,8 +29,12 @@ impl Report {
 
 pub(super) fn notice(report: &Report) -> Option<Notice> {
     let upgrade = report.open_upgrade.as_ref()?;
-    let until = match upgrade.finishes_ms {
-        Some(finishes_ms) => format!("about {}", time_text(finishes_ms - finishes_ms % 1000)),
+    let down = report.nodes.iter().filter(|node| !node.reachable);
+    let down = Vec::from_iter(down.map(|node| node.name.as_str())).join(", ");
+    let time = upgrade.finishes_ms.map(|finishes_ms| time_text(finishes_ms - finishes_ms % 1000));
+    let until = match time {
+        Some(time) if down.is_empty() => format!("about {time}"),
+        Some(time) => format!("about {time}, and then until you start or remove {down}"),
         None => "you finish the upgrade".to_owned(),
     };
     let message = format!(

@@ -190,6 +190,9 @@ async fn the_version_waits_for_an_upgraded_node_that_is_down_when_the_time_has_p
 
     sleep(wait).await;
     assert_version_stays(&cluster).await;
+    let status = cluster.shell("rdbctl status").out;
+    let warning = format!("until you start or remove {}", cluster.node(2).name);
+    assert!(status.contains(&warning), "{status}");
 
     cluster.node(2).start_through(&new_release("0s"));
     wait_for_latest_version(&cluster).await;
