@@ -19,8 +19,9 @@ const MINUTES_MAX: u64 = 60;
 /// Why an optional step should run. The more urgent reason comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
-    OwnFiles,
+    /// It goes first, or frequent changes to other steps' files could skip a step for good.
     Turn,
+    OwnFiles,
     Affected,
 }
 
@@ -109,10 +110,10 @@ impl Plan {
     }
 
     fn reason(&self, step: &Step) -> Option<Reason> {
-        if self.has_changed(step.own_files) {
-            Some(Reason::OwnFiles)
-        } else if self.days_until_turn(step) == Some(0) {
+        if self.days_until_turn(step) == Some(0) {
             Some(Reason::Turn)
+        } else if self.has_changed(step.own_files) {
+            Some(Reason::OwnFiles)
         } else {
             let has_new_harness = step.needs_build() && self.has_changed(HARNESS);
             (has_new_harness || self.has_changed(step.affected_by)).then_some(Reason::Affected)
@@ -201,7 +202,7 @@ mod tests {
     #[test]
     fn consecutive_days_run_every_step_whatever_changes() {
         let all = names(&plan("--all", 0, "").required());
-        for changed in ["LICENSE", SERVER_FILE] {
+        for changed in ["LICENSE", SERVER_FILE, "docs/operations/upgrade.md"] {
             let runs = (100..100 + TURNS).map(|day| usual_run(&plan("", day, changed)));
             let runs: Vec<_> = runs.collect();
 

@@ -24,7 +24,7 @@ pub(super) struct Step {
     pub when: When,
     /// A change to a path with one of these prefixes runs the step, whatever the time.
     pub required_by: &'static [&'static str],
-    /// The files that few other steps check. After a change to one, the step goes first.
+    /// The files that few other steps check. After a change to one, the step goes early.
     pub own_files: &'static [&'static str],
     /// The other files whose change can make the step fail.
     pub affected_by: &'static [&'static str],

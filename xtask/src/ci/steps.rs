@@ -50,7 +50,7 @@ const UPGRADE_PAGE: &str = "docs/operations/upgrade.md";
 
 /// The steps of each lane run in this order.
 pub(super) const STEPS: &[Step] = &[
-    Step::new(First, "test", "cargo xtask test").about("the basic tests").minutes(22),
+    Step::new(First, "test", "cargo xtask test").about("the basic tests").minutes(17),
     Step::new(First, "build", "cargo xtask build")
         .about("the optimized programs")
         .minutes(11)
@@ -70,7 +70,7 @@ pub(super) const STEPS: &[Step] = &[
         .about("the upgrade from the previous release, and the way back")
         .tools(CLUSTER_TOOLS)
         .timeout_minutes(60)
-        .minutes(3)
+        .minutes(2)
         .in_turn(4)
         .required_by(PRODUCT)
         .own_files(&["tests/cluster/tests/releases", "tests/cluster/src/released.rs"]),
@@ -122,7 +122,7 @@ pub(super) const STEPS: &[Step] = &[
     Step::new(Clusters, "chaos", "cargo xtask chaos --seconds 120 --seed $SEED")
         .about("random faults on real nodes")
         .tools(&[Faults])
-        .minutes(4)
+        .minutes(5)
         .in_turn(3)
         .own_files(&["tests/chaos/", "raft/src/consensus/", "raft/src/replication/"])
         .affected_by(PRODUCT),
@@ -158,7 +158,7 @@ pub(super) const STEPS: &[Step] = &[
         .tools(CONTAINER_TOOLS)
         .needing(ENGINE)
         .timeout_minutes(60)
-        .minutes(3)
+        .minutes(2)
         .in_turn(9)
         .own_files(&["startupDev.sh", UPGRADE_PAGE, "tests/cluster/compose/upgrades.rs"])
         .affected_by(PRODUCT),
@@ -197,7 +197,7 @@ pub(super) const STEPS: &[Step] = &[
         .tools(&[Toolset::Package])
         .needing(DEBIAN)
         .timeout_minutes(60)
-        .minutes(4)
+        .minutes(5)
         .in_turn(5)
         .own_files(&[
             "deploy/debian/",
@@ -242,7 +242,7 @@ pub(super) const STEPS: &[Step] = &[
         .tools(&[Toolset::Helm])
         .needing(KUBERNETES_NODE)
         .timeout_minutes(60)
-        .minutes(5)
+        .minutes(3)
         .in_turn(7)
         .own_files(&["deploy/helm/", "tests/kubernetes/", UPGRADE_PAGE, ".ci/old-release"])
         .affected_by(PRODUCT),
