@@ -74,9 +74,11 @@ pub async fn stops_and_kills_fail_no_request(compose: &Compose, coverage: Covera
     let long = tokio::spawn(put_long_values(client, Arc::clone(&restarted), Arc::clone(&watch)));
     let stopped = if is_full { (0..NODES).collect() } else { vec![compose.leader(1).await] };
     for n in stopped {
+        let timeouts =
+            || compose.docker_logs(&compose.node(n)).matches("draining timed out").count();
+        let timeouts_before = timeouts();
         compose.docker(&["stop", &compose.node(n)]);
-        let log = compose.docker_logs(&compose.node(n));
-        assert!(!log.contains("draining timed out"), "{log}");
+        assert_eq!(timeouts(), timeouts_before, "a graceful stop must finish its requests");
         let exit = ["inspect", "--format", "{{.State.ExitCode}}", &compose.node(n)];
         assert_eq!(compose.docker(&exit).trim(), "0", "a graceful stop must exit with 0");
         load.wait_acknowledged(100, PROGRESS_MAX).await;
