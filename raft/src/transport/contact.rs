@@ -31,6 +31,8 @@ struct History {
     response: Option<Arc<HelloResponse>>,
     last_response: Option<Arc<HelloResponse>>,
     responded: BTreeMap<Incarnation, Instant>,
+    /// Like `responded`, but only with a release that supported the cluster version.
+    took_part: BTreeMap<Incarnation, Instant>,
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
     samples: Samples,
@@ -47,19 +49,17 @@ impl Contact {
     }
 
     /// Records the peer's response to a hello, or `None` if it did not respond.
-    ///
-    /// A peer that does not support the `cluster_version` can take no part, so its response does
-    /// not end its [silence](Self::silence), and it is replaced like a dead node.
     pub(crate) fn responded(&self, response: Option<&HelloResponse>, cluster_version: u32) {
         let mut history = self.history.lock();
         history.response = response.cloned().map(Arc::new);
         let Some(hello) = response else { return };
         history.last_response = history.response.clone();
         history.etcd_stores.clone_from(&hello.etcd_stores);
-        if hello.level >= cluster_version
-            && let Ok(incarnation) = Incarnation::try_from(&*hello.incarnation)
-        {
+        if let Ok(incarnation) = Incarnation::try_from(&*hello.incarnation) {
             history.responded.insert(incarnation, Instant::now());
+            if hello.level >= cluster_version {
+                history.took_part.insert(incarnation, Instant::now());
+            }
         }
         if hello.state() == State::Empty {
             history.version = None;
@@ -162,14 +162,38 @@ impl Contact {
         self.history.lock().last_response.clone()
     }
 
-    /// Returns the time since this incarnation last responded to a hello.
+    /// Returns the time since this incarnation last responded to a hello. A release that is too old
+    /// for the cluster version counts as silent, so that its node is replaced like a dead one.
     pub fn silence(&self, of: Incarnation) -> Duration {
-        self.history.lock().responded.get(&of).unwrap_or(&self.since).elapsed()
+        self.history.lock().took_part.get(&of).unwrap_or(&self.since).elapsed()
     }
 
-    /// Returns the time since this incarnation last sent a hello or responded to one.
+    /// Returns the time since this incarnation last sent a hello or responded to one, whatever its
+    /// release.
     pub(crate) fn absence(&self, of: Incarnation) -> Duration {
-        let called = self.history.lock().called.get(&of).unwrap_or(&self.since).elapsed();
-        called.min(self.silence(of))
+        let history = self.history.lock();
+        let latest = history.called.get(&of).max(history.responded.get(&of));
+        latest.unwrap_or(&self.since).elapsed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_whose_release_is_too_old_is_silent_but_not_absent() {
+        let peer = Incarnation([7; 16]);
+        let hello =
+            HelloResponse { incarnation: peer.0.to_vec().into(), level: 5, ..Default::default() };
+        let contact = Contact::new();
+        let minute = Duration::from_secs(60);
+        tokio::time::advance(minute).await;
+
+        contact.responded(Some(&hello), 6);
+        assert_eq!((contact.silence(peer), contact.absence(peer)), (minute, Duration::ZERO));
+
+        contact.responded(Some(&hello), 5);
+        assert_eq!(contact.silence(peer), Duration::ZERO);
     }
 }
