@@ -181,7 +181,11 @@ async fn rejected_without_quorum(client: &Client, clock: &ProbeClock) {
         match response.effect() {
             Effect::None => {
                 assert_eq!(response.status, 503, "{}", response.text());
-                assert!(response.text().contains("no leader available"), "{}", response.text());
+                // The second reason is rare, and misleading: the old leader blames itself if its
+                // last follower reports no wait, although no other node can serve either.
+                let reasons = ["no leader available", "no contact with a leader and a majority"];
+                let text = response.text();
+                assert!(reasons.iter().any(|reason| text.contains(reason)), "{text}");
                 rejected = true;
             }
             Effect::Unknown => assert_eq!(response.status, 504, "{}", response.text()),
