@@ -5,10 +5,11 @@ use std::str::FromStr;
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::codec::{Malformed, Reader};
 use crate::encode::Encode;
-use crate::{encode_enum, encode_struct};
+use crate::{CollectionId, encode_enum, encode_struct};
 
 /// A row as a read returns it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,6 +74,38 @@ impl Attributes {
     pub fn lease(&self) -> Option<LeaseId> {
         self.lineage?.lease
     }
+}
+
+/// Returns the checksum of a row: the xxh3_128 of `cid:4 | key length:2 | key | version:8 |
+/// has lineage:1 | expiry_ms:8 | [created:8 | writes:8 | lease:8] | value`.
+///
+/// The digest of a set of rows is the sum of their checksums, modulo 2^128. States and backups
+/// store digests, so this must never change.
+///
+/// # Panics
+///
+/// If the key has 64 KiB or more, which the limits rule out.
+pub fn checksum(
+    collection: CollectionId,
+    key: &[u8],
+    version: u64,
+    attributes: Attributes,
+    value: &[u8],
+) -> u128 {
+    let key_bytes = u16::try_from(key.len()).expect("keys are short");
+    let mut hasher = Xxh3Default::new();
+    hasher.update(&collection.0.to_be_bytes());
+    hasher.update(&key_bytes.to_be_bytes());
+    hasher.update(key);
+    hasher.update(&version.to_be_bytes());
+    hasher.update(&[u8::from(attributes.lineage.is_some())]);
+    hasher.update(&attributes.expiry_ms.unwrap_or(0).to_be_bytes());
+    if let Some(Lineage { created, writes, lease }) = attributes.lineage {
+        let numbers = [created, writes, lease.map_or(0, LeaseId::get)];
+        hasher.update(numbers.map(u64::to_be_bytes).as_flattened());
+    }
+    hasher.update(value);
+    hasher.digest128()
 }
 
 /// How long a written row lives.
@@ -150,6 +183,34 @@ impl TryFrom<String> for LeaseId {
 impl From<LeaseId> for String {
     fn from(id: LeaseId) -> Self {
         id.to_string()
+    }
+}
+
+/// A stored lease: the value of a row of the kind [`Lease`](crate::RowKind::Lease).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeaseRecord {
+    /// The TTL that the lease was granted.
+    pub ttl_ms: u64,
+    /// The time left as of this renewal id.
+    pub remaining_ms: u64,
+    /// The shard's sequence when the time left was last set.
+    pub renewal: u64,
+    /// The shard time at that point. It is used for estimates only.
+    pub renewed_ms: u64,
+    /// The role that granted it. Empty if auth was disabled.
+    pub owner: String,
+    /// The number of bound rows.
+    pub rows: u64,
+    /// The length of their keys and values.
+    pub bytes: u64,
+}
+
+encode_struct!(LeaseRecord { ttl_ms, remaining_ms, renewal, renewed_ms, owner, rows, bytes });
+
+impl LeaseRecord {
+    /// A lease without rows, whose time has not been set yet.
+    pub fn new(ttl_ms: u64, owner: String) -> Self {
+        Self { ttl_ms, owner, ..Self::default() }
     }
 }
 

@@ -18,9 +18,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Malformed, Reader, put_bytes, put_counted};
 use crate::encode::Encode;
-use crate::limits::{COLLECTIONS_MAX, PART_ITEMS_MAX, SHARDS};
+use crate::limits::{COLLECTIONS_MAX, KEY_BYTES_MAX, PART_ITEMS_MAX, SHARDS};
 use crate::reshard::Size;
-use crate::row::Attributes;
+use crate::row::{Attributes, LeaseRecord};
 use crate::{CollectionId, Epoch, Header, Outcome, RowKind, ShardId, ShardSet};
 
 /// The maximum length of a row's storage key, which is LMDB's limit with pages of 4 KiB.
@@ -133,6 +133,25 @@ impl MovedRow {
             CollectionId(u32::from_be_bytes(*collection)),
             key,
         ))
+    }
+
+    /// Whether a group can store the row. Only the values of history, which no backup has, need a
+    /// further check.
+    pub fn is_well_formed(&self) -> bool {
+        let Some((_, id, key)) = self.place() else { return false };
+        let fits = match id.kind() {
+            None => false,
+            Some(RowKind::User) => key.len() <= KEY_BYTES_MAX,
+            Some(RowKind::Metadata) => true,
+            Some(RowKind::Change) => key.len() >= 10,
+            Some(RowKind::Lease) => {
+                let has_id = key.len() == 8 && key != [0; 8];
+                let is_deleted = self.version == 0;
+                has_id && (is_deleted || LeaseRecord::from_bytes(self.value.clone()).is_ok())
+            }
+            Some(RowKind::Undo | RowKind::Expiry | RowKind::LeaseKey) => key.len() >= 8,
+        };
+        fits && self.key.len() <= STORAGE_KEY_BYTES_MAX
     }
 
     fn encode(&self, buf: &mut BytesMut) {
