@@ -232,7 +232,7 @@ impl<'t> PartitionReader<'t> {
     ) -> Result<Option<Lease>, Fault> {
         let Some(lease) = self.lease(id)? else { return Ok(None) };
         let keys = if with_keys { self.lease_keys(id)? } else { Vec::new() };
-        Ok(Some(Lease { keys, ..lease.describe(id, now_ms) }))
+        Ok(Some(Lease { keys, ..describe(lease, id, now_ms) }))
     }
 
     /// Describes a page of the leases after `after`, and returns whether more follow.
@@ -242,8 +242,8 @@ impl<'t> PartitionReader<'t> {
         now_ms: u64,
     ) -> Result<(Vec<Lease>, bool), Fault> {
         let mut all = self.leases(after)?;
-        let describe = |(id, lease): (_, LeaseRecord)| lease.describe(id, now_ms);
-        let page = all.by_ref().take(PAGE_LEASES).map(|found| found.map(describe));
+        let described = |(id, lease)| describe(lease, id, now_ms);
+        let page = all.by_ref().take(PAGE_LEASES).map(|found| found.map(described));
         Ok((page.collect::<Result<_, _>>()?, all.next().is_some()))
     }
 
@@ -261,15 +261,8 @@ impl<'t> PartitionReader<'t> {
     }
 }
 
-impl LeaseRecord {
-    /// A lease without rows, whose time has not been set yet.
-    pub(super) fn new(ttl_ms: u64, owner: String) -> Self {
-        Self { ttl_ms, owner, remaining_ms: 0, renewal: 0, renewed_ms: 0, rows: 0, bytes: 0 }
-    }
-
-    fn describe(self, id: LeaseId, now_ms: u64) -> Lease {
-        let Self { ttl_ms, owner, rows, renewal, .. } = self;
-        let remaining_ms = self.remaining_ms.saturating_sub(now_ms.saturating_sub(self.renewed_ms));
-        Lease { id, ttl_ms, remaining_ms, owner, rows, keys: Vec::new(), renewal }
-    }
+fn describe(record: LeaseRecord, id: LeaseId, now_ms: u64) -> Lease {
+    let LeaseRecord { ttl_ms, owner, rows, renewal, .. } = record;
+    let remaining_ms = record.remaining_ms.saturating_sub(now_ms.saturating_sub(record.renewed_ms));
+    Lease { id, ttl_ms, remaining_ms, owner, rows, keys: Vec::new(), renewal }
 }

@@ -1,7 +1,6 @@
 //! Checks that system rows and user rows agree (HISTORY-1, HISTORY-3, TTL-1 and LEASE-1).
 
 use api::encode::Encode;
-use api::limits::KEY_BYTES_MAX;
 use api::row::LeaseId;
 use api::{RowKind, moves};
 use bytes::Bytes;
@@ -9,7 +8,7 @@ use disk::Fault;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::history::undo_key;
-use crate::format::key::{LMDB_KEY_BYTES_MAX, Partition};
+use crate::format::key::Partition;
 use crate::format::row::Row;
 use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
 use crate::rows::partition::{PartitionReader, numbered};
@@ -41,23 +40,14 @@ impl HistoryCheck {
 
 /// Whether a row from another group or from a backup can be stored and summarized.
 pub(super) fn is_well_formed(row: &moves::MovedRow) -> bool {
-    let Some((_, id, key)) = row.place() else { return false };
-    let is_deleted = row.version == 0;
     let value = row.value.clone();
-    let fits = match id.kind() {
-        None => false,
-        Some(RowKind::User) => key.len() <= KEY_BYTES_MAX,
-        Some(RowKind::Metadata) => is_deleted || Metadata::from_bytes(value).is_ok(),
-        Some(RowKind::Change) => {
-            key.len() >= 10 && (is_deleted || ChangeRecord::from_bytes(value).is_ok())
-        }
-        Some(RowKind::Lease) => {
-            let has_id = key.len() == 8 && key != [0; 8];
-            has_id && (is_deleted || LeaseRecord::from_bytes(value).is_ok())
-        }
-        Some(RowKind::Undo | RowKind::Expiry | RowKind::LeaseKey) => key.len() >= 8,
+    let is_readable = match row.place().and_then(|(_, id, _)| id.kind()) {
+        Some(RowKind::Metadata) => Metadata::from_bytes(value).is_ok(),
+        Some(RowKind::Change) => ChangeRecord::from_bytes(value).is_ok(),
+        _ => true,
     };
-    fits && row.key.len() <= LMDB_KEY_BYTES_MAX
+    let is_deleted = row.version == 0;
+    row.is_well_formed() && (is_deleted || is_readable)
 }
 
 /// Returns what is wrong with one row of a shard whose rows are complete, if anything.

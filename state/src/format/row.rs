@@ -6,8 +6,8 @@
 //!   collection. It moves with the shard.
 //! * flags: 1 if the three fields of an ordered collection follow the checksum, and otherwise 0.
 //! * expiry: when the row expires, in shard time, or 0 for never.
-//! * check: the checksum, which is the xxh3_128 of `cid:4 | key length:2 | key` and all other
-//!   fields in order. It excludes the shard, so it does not depend on where the row is stored.
+//! * check: the [`checksum`] of the collection, the key and all other fields. It excludes the
+//!   shard, so it does not depend on where the row is stored.
 //!
 //! # Invariants
 //!
@@ -19,11 +19,10 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use api::CollectionId;
-use api::row::{Attributes, LeaseId, Lineage};
+use api::row::{Attributes, LeaseId, Lineage, checksum};
 use bytes::Bytes;
 use disk::Fault;
 use failpoints::InjectedBug;
-use xxhash_rust::xxh3::Xxh3Default;
 
 /// The size of the header that precedes the value.
 const HEAD_BYTES: usize = 8 + 1 + 8 + 16;
@@ -72,19 +71,8 @@ impl<'t> Row<'t> {
         attributes: Attributes,
         value: &'t [u8],
     ) -> Self {
-        let row = Self { version, check: 0, attributes, value };
-        let key_bytes = u16::try_from(user_key.len()).expect("keys are short");
-        let mut hasher = Xxh3Default::new();
-        hasher.update(&collection.0.to_be_bytes());
-        hasher.update(&key_bytes.to_be_bytes());
-        hasher.update(user_key);
-        hasher.update(&version.to_be_bytes());
-        hasher.update(&[row.flags()]);
-        hasher.update(&row.expiry());
-        row.lineage().iter().for_each(|lineage| hasher.update(lineage.as_flattened()));
-        hasher.update(value);
-
-        let row = Self { check: hasher.digest128(), ..row };
+        let check = checksum(collection, user_key, version, attributes, value);
+        let row = Self { version, check, attributes, value };
         known_keys::insert(collection, user_key, &row);
         row
     }

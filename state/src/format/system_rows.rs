@@ -4,6 +4,7 @@ use api::codec::{Malformed, Reader};
 use api::encode::Encode;
 use api::encode_struct;
 use api::row::Attributes;
+pub(crate) use api::row::LeaseRecord;
 use api::watch::EventKind;
 use bytes::{Bytes, BytesMut};
 
@@ -87,21 +88,3 @@ impl Encode for ChangeRecord {
         Ok(Self { time_ms, kind, copy })
     }
 }
-
-/// A stored lease.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaseRecord {
-    pub(crate) ttl_ms: u64,
-    /// The time left as of this renewal id.
-    pub(crate) remaining_ms: u64,
-    /// The shard's sequence when the time left was last set.
-    pub(crate) renewal: u64,
-    /// The shard time at that point. It is used for estimates only.
-    pub(crate) renewed_ms: u64,
-    pub(crate) owner: String,
-    /// The bound rows, and the length of their keys and values.
-    pub(crate) rows: u64,
-    pub(crate) bytes: u64,
-}
-
-encode_struct!(LeaseRecord { ttl_ms, remaining_ms, renewal, renewed_ms, owner, rows, bytes });
