@@ -8,6 +8,7 @@ use age::secrecy::ExposeSecret;
 use api::backup::{Backup, BackupId, Collection, Manifest, frame};
 use api::moves::{End, MovedRow, Part};
 use api::reshard::Size;
+use api::row::{Attributes, checksum};
 use api::{ClusterId, CollectionId, ShardId, ShardSet};
 use bytes::Bytes;
 
@@ -94,17 +95,21 @@ impl Sample {
     fn frames(&self) -> Vec<Bytes> {
         let mut frames = Vec::new();
         let mut size = Size::default();
+        let mut digest = 0_u128;
         for value in self.values.iter().cloned() {
             let key = size.rows.to_be_bytes();
             size.rows += 1;
             size.bytes += (key.len() + value.len()) as u64;
+            let check = checksum(COLLECTION, &key, 1, Attributes::default(), &value);
+            digest = digest.wrapping_add(check);
+
             let key = [&SHARD.0.to_be_bytes()[..], &COLLECTION.0.to_be_bytes(), &key].concat();
             let row = MovedRow { key: key.into(), version: 1, value, ..MovedRow::default() };
             frames.push(frame(&Part { rows: vec![row], ..Part::default() }));
         }
         let ends = ShardSet::ALL.iter().flat_map(|shard| {
             let has_rows = shard == SHARD && size.rows > 0;
-            let counts = has_rows.then_some((COLLECTION, size, 0)).into_iter().collect();
+            let counts = has_rows.then_some((COLLECTION, size, digest)).into_iter().collect();
             let end = End { sequences: vec![(shard, 1)], counts, ..End::default() };
             frame(&Part { end: Some(end), ..Part::default() })
         });

@@ -1,7 +1,8 @@
 //! Writes one gzip stream, whose blocks are compressed on several threads, as pigz does.
 //!
 //! A block refers to no earlier one, and ends at a byte boundary. The blocks can therefore be
-//! joined into a stream that any reader of gzip accepts.
+//! joined into a stream that any reader of gzip accepts. The thread that compresses a block also
+//! decompresses it, which checks both properties and the content (Y11).
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -10,13 +11,21 @@ use std::{mem, thread};
 
 use bytes::BufMut;
 use flate2::write::DeflateEncoder;
-use flate2::{Compression, Crc};
+use flate2::{Compression, Crc, Decompress, FlushDecompress, Status};
+
+use crate::Error;
 
 /// Each block starts without the 32 KiB before it, so smaller ones would compress worse.
 const BLOCK_BYTES: usize = 512 << 10;
 
 /// The header of RFC 1952: deflate at its fastest level, and no name, time or operating system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 4, 0xff];
+
+/// The end of a deflate stream that is at a byte boundary: a final block that stores no bytes.
+const END: [u8; 5] = [1, 0, 0, 0xff, 0xff];
+
+/// Compresses one block. Tests replace it with a faulty one.
+pub(crate) type Encode = fn(&[u8]) -> io::Result<Vec<u8>>;
 
 /// A gzip stream. It holds one block for each thread, and the one that is being filled.
 pub(crate) struct Compressor<W> {
@@ -26,6 +35,7 @@ pub(crate) struct Compressor<W> {
     /// Each has one block, and the first has the oldest.
     workers: VecDeque<Worker>,
     pub(crate) threads_max: usize,
+    pub(crate) encode: Encode,
 }
 
 /// A thread that compresses blocks. It ends when this is dropped.
@@ -44,6 +54,7 @@ impl<W: Write> Compressor<W> {
             crc: Crc::new(),
             workers: VecDeque::new(),
             threads_max: 1,
+            encode: deflate,
         })
     }
 
@@ -66,7 +77,8 @@ impl<W: Write> Compressor<W> {
             self.to.write_all(&worker.result()?)?;
         }
 
-        let mut end = deflate(&self.block)?.finish()?;
+        let mut end = compress_checked(&self.block, self.encode)?;
+        end.put_slice(&END);
         end.put_u32_le(self.crc.sum());
         end.put_u32_le(self.crc.amount());
         self.to.write_all(&end)?;
@@ -81,7 +93,7 @@ impl<W: Write> Compressor<W> {
                 let oldest = worker.result()?;
                 (worker, oldest)
             }
-            None => (Worker::start()?, Vec::new()),
+            None => (Worker::start(self.encode)?, Vec::new()),
         };
 
         let block = mem::replace(&mut self.block, Vec::with_capacity(BLOCK_BYTES));
@@ -92,12 +104,12 @@ impl<W: Write> Compressor<W> {
 }
 
 impl Worker {
-    fn start() -> io::Result<Self> {
+    fn start(encode: Encode) -> io::Result<Self> {
         let (blocks, inbox) = mpsc::sync_channel::<Vec<u8>>(1);
         let (outbox, results) = mpsc::sync_channel(1);
         thread::Builder::new().name("backup-gzip".to_owned()).spawn(move || {
             for block in inbox {
-                let _abandoned_if_unread = outbox.send(compress_inner(&block));
+                let _abandoned_if_unread = outbox.send(compress_checked(&block, encode));
             }
         })?;
         Ok(Self { blocks, results })
@@ -108,17 +120,30 @@ impl Worker {
     }
 }
 
-/// Compresses a block that is not the last one. A flush pads it to a whole byte.
-fn compress_inner(block: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = deflate(block)?;
-    encoder.flush()?;
-    Ok(mem::take(encoder.get_mut()))
+/// Compresses a block, and checks that a reader gets it back and then expects the next one.
+fn compress_checked(block: &[u8], encode: Encode) -> io::Result<Vec<u8>> {
+    let mut packed = encode(block)?;
+    packed.put_slice(&END);
+
+    // With a byte to spare, the decoder does not stop for lack of space before it reaches the end.
+    let mut unpacked = Vec::with_capacity(block.len() + 1);
+    let mut decoder = Decompress::new(false);
+    let status = decoder.decompress_vec(&packed, &mut unpacked, FlushDecompress::Finish);
+    let has_ended = matches!(status, Ok(Status::StreamEnd));
+    if !has_ended || decoder.total_in() != packed.len() as u64 || unpacked != block {
+        return Err(io::Error::other(Error::WrongEncoding));
+    }
+
+    packed.truncate(packed.len() - END.len());
+    Ok(packed)
 }
 
-fn deflate(block: &[u8]) -> io::Result<DeflateEncoder<Vec<u8>>> {
+/// Compresses a block without ending the stream. A flush pads it to a whole byte.
+fn deflate(block: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = DeflateEncoder::new(Vec::with_capacity(block.len() / 2), Compression::fast());
     encoder.write_all(block)?;
-    Ok(encoder)
+    encoder.flush()?;
+    Ok(mem::take(encoder.get_mut()))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A backup is one gzip stream of `rdb-backup | format:1 | manifest frame | part frames | last
 //! frame | SHA-256 of all preceding bytes`. [`api::backup`] defines the manifest and the frames.
 //! In format 2, a frame with the manifest's extension precedes the parts. Parts of different shards
-//! may be interleaved. The last part of each shard carries the row and byte counts that its parts
+//! may be interleaved. The last part of each shard carries the counts and digests that its rows
 //! must add up to.
 //!
 //! Only a few frames are held at a time, so memory use does not grow with the number of rows.
@@ -12,7 +12,9 @@
 //!
 //! # Invariants
 //!
-//! * Y1: writing or reading a file only succeeds if it contains every shard once and completely.
+//! * Y1: writing or reading a file only succeeds if it contains every shard once and completely,
+//!   with rows that match their digests and that a restore accepts.
+//! * Y11: the writer passes on only blocks that decompress to what it compressed.
 
 mod compressor;
 mod download;
@@ -20,6 +22,7 @@ pub mod etcd;
 mod first_version;
 mod hasher;
 mod reader;
+mod shard_check;
 mod shard_times;
 mod tally;
 #[cfg(test)]
@@ -35,11 +38,15 @@ use serde::{Deserialize, Serialize};
 pub use download::Download;
 pub use first_version::{began_with_restore, first_version};
 pub use reader::{Reader, Verified, verify};
+pub use shard_check::ShardCheck;
 pub use shard_times::ShardTimes;
 pub use writer::Writer;
 
 /// The first bytes of the decompressed stream.
 const MAGIC: &[u8; 10] = b"rdb-backup";
+
+/// The largest frame. A manifest with the most collections and roles allowed is smaller.
+const FRAME_BYTES_MAX: u64 = 256 << 20;
 
 /// A summary of a backup's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +97,12 @@ pub enum Error {
     /// The content is corrupt or inconsistent.
     #[error("the backup is damaged: {0}")]
     Damaged(String),
+    /// The compressor's output is wrong.
+    #[error(
+        "a block of the backup does not decompress to what was compressed; if this repeats, test \
+         the machine's memory, and report it as a bug"
+    )]
+    WrongEncoding,
     /// An I/O error on the file or pipe.
     #[error(transparent)]
     Io(io::Error),

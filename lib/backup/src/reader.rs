@@ -4,6 +4,7 @@
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
+use api::CollectionId;
 use api::backup::{Extension, Manifest};
 use api::moves::Part;
 use bytes::Bytes;
@@ -12,10 +13,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::hasher::Hasher;
 use crate::tally::Tally;
-use crate::{Error, MAGIC, Summary, damaged};
-
-/// The largest frame accepted. A manifest with the most collections and roles allowed is smaller.
-const FRAME_BYTES_MAX: u64 = 256 << 20;
+use crate::{Error, FRAME_BYTES_MAX, MAGIC, Summary, damaged};
 
 /// A frame's declared length may be wrong, so a larger buffer grows only as its bytes arrive.
 const RESERVED_BYTES_MAX: u64 = 1 << 20;
@@ -71,7 +69,8 @@ impl Verified {
 
     /// Reads the same backup again. That costs less, because it only checks for changes.
     pub fn reopen<R: BufRead>(&self, from: R) -> Result<Reader<R>, Error> {
-        Reader::open_with(from, Check::Unchanged(self.checksum))
+        let reader = Reader::open_with(from, Check::Unchanged(self.checksum))?;
+        Ok(reader.with_digests_of(CollectionId::NONE))
     }
 }
 
@@ -106,6 +105,14 @@ impl<R: BufRead> Reader<R> {
             is_extended.then(|| serde_json::from_slice(&stream.frame()?).map_err(damaged));
         let extension = extension.transpose()?;
         Ok(Self { tally: Tally::new(&manifest, extension.as_ref())?, manifest, extension, stream })
+    }
+
+    /// Compares only this collection with its digests. Older releases compared none when they wrote
+    /// a backup, and a wrong row must not cost the other collections.
+    #[must_use]
+    pub fn with_digests_of(mut self, collection: CollectionId) -> Self {
+        self.tally.shards.only = Some(collection);
+        self
     }
 
     /// Returns the number of user rows read so far.

@@ -1,22 +1,23 @@
-//! Checks that the parts of a backup add up to the counts that their groups reported (Y1).
+//! Checks the parts of a backup against its manifest and its format, and summarizes them (Y1).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::backup::{Extension, Manifest, fits_format_1};
 use api::codec::Reader;
-use api::moves::{End, MovedRow, Part};
-use api::reshard::Size;
-use api::{RowKind, ShardId, ShardSet};
+use api::limits::ENTRY_BYTES_MAX;
+use api::moves::{MovedRow, Part};
+use api::{RowKind, ShardSet};
 use bytes::Bytes;
 
-use crate::{Error, Summary, damaged};
+use crate::{Error, ShardCheck, Summary, damaged};
+
+/// A restore puts each part into one log entry, which adds a few bytes.
+const PART_BYTES_MAX: usize = ENTRY_BYTES_MAX - 64;
 
 pub(crate) struct Tally {
     pub(crate) summary: Summary,
+    pub(crate) shards: ShardCheck,
     collections: BTreeSet<u32>,
-    /// The rows and bytes seen so far of each shard that has not ended, system rows included.
-    open: BTreeMap<ShardId, Size>,
-    unended: ShardSet,
 }
 
 impl Tally {
@@ -40,14 +41,17 @@ impl Tally {
         };
         Ok(Self {
             summary,
+            shards: ShardCheck::new(ShardSet::ALL),
             collections: manifest.collections.iter().map(|collection| collection.id).collect(),
-            open: BTreeMap::new(),
-            unended: ShardSet::ALL,
         })
     }
 
     /// Decodes a part, and counts it.
     pub(crate) fn take(&mut self, encoded: Bytes) -> Result<Part, Error> {
+        if encoded.len() > PART_BYTES_MAX {
+            return Err(damaged("a part is too long for a restore"));
+        }
+
         let mut reader = Reader::new(encoded);
         let part = Part::decode(&mut reader).map_err(damaged)?;
         reader.end().map_err(damaged)?;
@@ -55,60 +59,34 @@ impl Tally {
         if self.summary.format == 1 && !fits_format_1(&part) {
             return Err(damaged("a file of format 1 has a part that needs format 2"));
         }
-        part.requests.iter().try_for_each(|(header, _)| self.is_open(header.shard))?;
+        self.shards.add(&part).map_err(damaged)?;
         self.summary.requests += part.requests.len() as u64;
-        part.end.iter().try_for_each(|end| self.end(end))?;
         Ok(part)
     }
 
     pub(crate) fn finish(&self) -> Result<Summary, Error> {
-        if !self.unended.is_empty() {
-            return Err(damaged(format!("shards {} are missing", self.unended)));
+        if !self.shards.unended.is_empty() {
+            return Err(damaged(format!("shards {} are missing", self.shards.unended)));
         }
         Ok(self.summary.clone())
     }
 
     fn row(&mut self, row: &MovedRow) -> Result<(), Error> {
-        let (shard, collection, key) = row.place().ok_or_else(|| damaged("a key is too short"))?;
-        self.is_open(shard)?;
+        let (_, collection, key) = row.place().ok_or_else(|| damaged("a key is too short"))?;
         let kind = collection.kind();
         let collection = collection.base();
         if !self.collections.contains(&collection.0) {
             return Err(damaged(format!("collection {collection} is not in the manifest")));
         }
 
-        let size = self.open.entry(shard).or_default();
-        let bytes = key.len() + row.value.len();
-        size.rows += 1;
-        size.bytes += bytes as u64;
-
         match kind {
             Some(RowKind::User) => {
                 self.summary.rows += 1;
-                self.summary.bytes += bytes as u64;
+                self.summary.bytes += (key.len() + row.value.len()) as u64;
             }
             Some(RowKind::Lease) => self.summary.leases += 1,
             Some(kind) if !kind.is_history() => {}
             _ => return Err(damaged(format!("collection {collection} has a row of a wrong kind"))),
-        }
-        Ok(())
-    }
-
-    fn end(&mut self, end: &End) -> Result<(), Error> {
-        let [(shard, _)] = end.sequences[..] else { return Err(damaged("invalid end of shard")) };
-        self.is_open(shard)?;
-        let ended: ShardSet = [shard].into_iter().collect();
-        self.unended = self.unended - ended;
-        let counted: Size = end.counts.iter().map(|(_, size, _)| *size).sum();
-        if self.open.remove(&shard).unwrap_or_default() != counted {
-            return Err(damaged(format!("shard {shard} has too few or too many rows")));
-        }
-        Ok(())
-    }
-
-    fn is_open(&self, shard: ShardId) -> Result<(), Error> {
-        if !self.unended.contains(shard) {
-            return Err(damaged(format!("shard {shard} appears twice or does not exist")));
         }
         Ok(())
     }

@@ -1,11 +1,17 @@
 //! Tests that only complete and intact backups are written and accepted.
 
+mod encoding;
+mod restorable;
+
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
 use api::backup::{Collection, Extension, Manifest, frame};
 use api::collection::Settings;
+use api::encode::Encode;
 use api::moves::{End, MovedRow, Part};
 use api::reshard::Size;
+use api::row::{LeaseRecord, checksum};
 use api::{CollectionId, RowKind, ShardId, ShardSet};
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -14,34 +20,49 @@ use fuzz::{Taken, Target};
 
 use super::*;
 
-/// A row of 8 bytes in shard 7 and collection 1.
-fn row(kind: RowKind) -> MovedRow {
-    let key = [b"\0\x07", &CollectionId(1).with_kind(kind).0.to_be_bytes()[..], b"key"].concat();
-    MovedRow { key: key.into(), version: 3, value: "value".into(), ..MovedRow::default() }
+/// A row in shard 7.
+fn row(collection: CollectionId, key: &[u8], value: &[u8]) -> MovedRow {
+    let key = [b"\0\x07", &collection.0.to_be_bytes()[..], key].concat();
+    MovedRow { key: key.into(), version: 3, value: value.to_vec().into(), ..MovedRow::default() }
+}
+
+/// A row of 8 bytes in collection 1.
+fn user_row() -> MovedRow {
+    row(CollectionId(1), b"key", b"value")
+}
+
+/// These rows of shard 7, and the ends of all shards with the counts of those rows.
+fn parts_of(rows: Vec<MovedRow>) -> Vec<Part> {
+    let mut counts = BTreeMap::<_, (Size, u128)>::new();
+    for row in &rows {
+        let (_, collection, key) = row.place().unwrap();
+        let (size, digest) = counts.entry(collection).or_default();
+        size.rows += 1;
+        size.bytes += (key.len() + row.value.len()) as u64;
+        let check = checksum(collection, key, row.version, row.attributes, &row.value);
+        *digest = digest.wrapping_add(check);
+    }
+
+    let end = |shard| {
+        let counts = counts.iter().map(|(id, (size, digest))| (*id, *size, *digest));
+        let counts = if shard == ShardId(7) { counts.collect() } else { Vec::new() };
+        let end = End { sequences: vec![(shard, 3)], counts, ..End::default() };
+        Part { end: Some(end), ..Part::default() }
+    };
+    [Part { rows, ..Part::default() }].into_iter().chain(ShardSet::ALL.iter().map(end)).collect()
 }
 
 /// One row in shard 7, and the ends of all shards.
 fn parts() -> Vec<Part> {
-    let end = |shard| {
-        let counts = [(CollectionId(1), Size { rows: 1, bytes: 8 }, 0)];
-        let counts = counts.into_iter().filter(|_| shard == ShardId(7)).collect();
-        let end = End { sequences: vec![(shard, 3)], counts, ..End::default() };
-        Part { end: Some(end), ..Part::default() }
-    };
-    [Part { rows: vec![row(RowKind::User)], ..Part::default() }]
-        .into_iter()
-        .chain(ShardSet::ALL.iter().map(end))
-        .collect()
+    parts_of(vec![user_row()])
 }
 
 /// Like [`parts`], but the row has a TTL, and a system row of this kind follows it.
 fn parts_with(kind: RowKind) -> Vec<Part> {
-    let mut parts = parts();
-    parts[0].rows[0].attributes.expiry_ms = Some(9);
-    parts[0].rows.push(row(kind));
-    let counts = &mut parts[1 + 7].end.as_mut().unwrap().counts;
-    counts.push((CollectionId(1).with_kind(kind), Size { rows: 1, bytes: 8 }, 0));
-    parts
+    let mut expiring = user_row();
+    expiring.attributes.expiry_ms = Some(9);
+    let value = LeaseRecord::default().to_bytes();
+    parts_of(vec![expiring, row(CollectionId(1).with_kind(kind), &9_u64.to_be_bytes(), &value)])
 }
 
 fn ordered(name: &str) -> Extension {
@@ -54,10 +75,14 @@ fn written(parts: &[Part]) -> Result<Vec<u8>, Error> {
     written_with(parts, None)
 }
 
-fn written_with(parts: &[Part], extension: Option<&Extension>) -> Result<Vec<u8>, Error> {
+fn manifest() -> Manifest {
     let collections = vec![Collection { name: "c".to_owned(), id: 1, indexed: false }];
-    let (manifest, mut file) = (Manifest { collections, ..Manifest::default() }, Vec::new());
-    let mut writer = Writer::begin(&mut file, &manifest, extension)?;
+    Manifest { collections, ..Manifest::default() }
+}
+
+fn written_with(parts: &[Part], extension: Option<&Extension>) -> Result<Vec<u8>, Error> {
+    let mut file = Vec::new();
+    let mut writer = Writer::begin(&mut file, &manifest(), extension)?;
     parts.iter().try_for_each(|part| writer.add(frame(part)).map(drop))?;
     writer.finish()?;
     Ok(file)
@@ -135,10 +160,12 @@ fn no_file_is_written_with_content_that_its_format_cannot_hold() {
 #[test]
 fn no_file_is_written_without_every_shard_once_and_whole() {
     let all = parts();
+    let extra = Part { rows: vec![row(CollectionId(1), b"extra", b"")], ..Part::default() };
     for (parts, words) in [
         (all[1..].to_vec(), "shard 7 has too few"),
         (all[..1_024].to_vec(), "shards 1023 are missing"),
-        ([&all[..1], &all[..]].concat(), "or too many rows"),
+        ([&[extra], &all[..]].concat(), "or too many rows"),
+        ([&all[..1], &all[..]].concat(), "shard 7 has a row twice"),
         ([&all[..], &all[..1]].concat(), "shard 7 appears twice"),
     ] {
         let error = written(&parts).unwrap_err().to_string();
@@ -155,6 +182,10 @@ fn each_fault_of_a_file_is_named() {
     assert!(why(&[&file[..], b"x"].concat()).contains("unexpected bytes after the end"));
     let value = bytes.windows(5).position(|it| it == b"value").unwrap();
     bytes[value] ^= 1;
+    assert!(why(&packed(&bytes)).contains("do not match their digests"));
+    bytes[value] ^= 1;
+    let name = bytes.windows(8).position(|window| window == b"taken_ms").unwrap();
+    bytes[name + br#"taken_ms":"#.len()] ^= 1;
     assert!(why(&packed(&bytes)).contains("SHA-256"));
     bytes[MAGIC.len()] = 3;
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Writes a backup from a manifest and frames, applying the same checks as the reader.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::thread;
 
 use api::backup::{Extension, LAST_FRAME, Manifest};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::compressor::Compressor;
 use crate::hasher::Hasher;
 use crate::tally::Tally;
-use crate::{Error, MAGIC, Summary, damaged};
+use crate::{Error, FRAME_BYTES_MAX, MAGIC, Summary, damaged};
 
 /// More threads would only wait for the download and the hash.
 const THREADS_MAX: usize = 4;
@@ -18,7 +18,7 @@ const THREADS_MAX: usize = 4;
 /// A streaming writer of a backup file. Readers reject the file as truncated unless
 /// [`Writer::finish`] was called.
 pub struct Writer<W: Write> {
-    packed: Compressor<W>,
+    pub(crate) packed: Compressor<W>,
     hash: Hasher,
     tally: Tally,
 }
@@ -70,12 +70,16 @@ impl<W: Write> Writer<W> {
     pub fn finish(mut self) -> Result<Summary, Error> {
         let summary = self.tally.finish()?;
         self.write(&Bytes::from_static(&LAST_FRAME))?;
-        self.packed.write(self.hash.digest().as_ref()).map_err(Error::Io)?;
-        self.packed.finish().map_err(Error::Io)?;
+        self.packed.write(self.hash.digest().as_ref()).map_err(unwritable)?;
+        self.packed.finish().map_err(unwritable)?;
         Ok(summary)
     }
 
     fn frame(&mut self, encoded: &Bytes) -> Result<(), Error> {
+        if encoded.len() as u64 > FRAME_BYTES_MAX {
+            return Err(damaged("a frame is too long"));
+        }
+
         let length = u32::try_from(encoded.len()).map_err(damaged)?;
         self.write(&Bytes::copy_from_slice(&length.to_be_bytes()))?;
         self.write(encoded)
@@ -83,6 +87,11 @@ impl<W: Write> Writer<W> {
 
     fn write(&mut self, bytes: &Bytes) -> Result<(), Error> {
         self.hash.update(bytes.clone());
-        self.packed.write(bytes).map_err(Error::Io)
+        self.packed.write(bytes).map_err(unwritable)
     }
+}
+
+/// Tells the compressor's own error from those of its destination.
+fn unwritable(error: io::Error) -> Error {
+    error.downcast().unwrap_or_else(Error::Io)
 }

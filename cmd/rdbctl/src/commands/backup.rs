@@ -267,8 +267,11 @@ fn write_error(error: backup::Error, to: &Path) -> CommandError {
             };
             failed(&format!("backup failed: cannot write {}: {error}", to.display()), hint)
         }
-        other => {
-            failed(&format!("backup failed: {other}"), "check the nodes' logs, then try again")
-        }
+        backup::Error::Damaged(_) => failed(
+            &format!("backup failed: {error}"),
+            "a node has sent damaged data; check the nodes' logs, and try again once its replica \
+             is repaired",
+        ),
+        other => failed(&format!("backup failed: {other}"), "take another backup"),
     }
 }

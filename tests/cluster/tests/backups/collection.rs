@@ -9,6 +9,7 @@ use api::backup::{Collection, LAST_FRAME, Manifest, final_part, frame};
 use api::limits::KEY_BYTES_MAX;
 use api::moves::{End, MovedRow, Part};
 use api::reshard::Size;
+use api::row::checksum;
 use api::{CollectionId, ShardId, ShardSet};
 use client::collections::{History, Layout};
 use client::{Client, watch};
@@ -198,11 +199,12 @@ fn write_backup(cluster: &Cluster, expiry_ms: Option<u64>) {
     let key = b"\0\0\0\0\0\x01\xff".to_vec().into();
     let mut row = MovedRow { key, version: 3, value: "v".into(), ..MovedRow::default() };
     row.attributes.expiry_ms = expiry_ms;
+    let digest = checksum(CollectionId(1), b"\xff", row.version, row.attributes, &row.value);
     bytes.extend(frame(&Part { rows: vec![row], ..Part::default() }));
     for shard in ShardSet::ALL.iter() {
         let mut end = End { sequences: vec![(shard, 3)], ..End::default() };
         if shard == ShardId(0) {
-            end.counts.push((CollectionId(1), Size { rows: 1, bytes: 2 }, 0));
+            end.counts.push((CollectionId(1), Size { rows: 1, bytes: 2 }, digest));
         }
         bytes.extend(frame(&final_part(0, end)));
     }

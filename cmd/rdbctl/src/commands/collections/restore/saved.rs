@@ -147,9 +147,11 @@ impl SavedCollection {
     pub(super) fn pass(&self) -> BackupPass {
         let source = self.source.clone();
         let id = self.manifest.id;
+        let collection = self.selector.collection;
         let (sender, parts) = mpsc::channel(1);
         thread::spawn(move || {
-            let end = source.open().and_then(|mut reader| {
+            let end = source.open().and_then(|reader| {
+                let mut reader = reader.with_digests_of(collection);
                 if reader.manifest.id != id {
                     let message = format!("{source} was replaced by another backup");
                     return Err(failed(&message, "restore from a copy that does not change"));
