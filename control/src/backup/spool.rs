@@ -7,6 +7,7 @@
 
 mod direct;
 pub(super) mod etcd;
+mod export;
 mod file;
 mod frames;
 mod sort;
@@ -31,6 +32,7 @@ use state::View;
 use state::data::backup::Selection;
 
 use self::direct::DirectSpool;
+use self::export::CheckedExport;
 use self::file::FileSpool;
 use self::frames::{BackupEncoder, Encoder};
 use super::cut::Timeouts;
@@ -136,7 +138,8 @@ pub(super) async fn take_step(
                 next_collection: CollectionId(request.next_collection),
                 dropped: request.dropped.into_iter().map(CollectionId).collect(),
             };
-            let encoder = BackupEncoder::new(held.view, selection, request.extended);
+            let export = CheckedExport::new(&group.store, &held.view, selection);
+            let encoder = BackupEncoder { view: held.view, export, extended: request.extended };
             start(spools, &group, key, Box::new(encoder), None).await
         }
     }

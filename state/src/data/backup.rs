@@ -42,6 +42,7 @@ pub struct BackupExport {
     next: Option<Part>,
     /// The shards that lack their final part.
     unfinished: VecDeque<ShardId>,
+    skips_requests: bool,
 }
 
 impl BackupExport {
@@ -50,7 +51,14 @@ impl BackupExport {
         selection.dropped.extend(view.loading());
         let time_ms = view.now_ms();
         let next = Some(Part { time_ms, ..Part::default() });
-        Self { unfinished: selection.shards.iter().collect(), selection, time_ms, next }
+        let unfinished = selection.shards.iter().collect();
+        Self { selection, time_ms, next, unfinished, skips_requests: false }
+    }
+
+    /// Leaves out the dedup items, which saves reading those of the whole group.
+    #[must_use]
+    pub fn without_requests(self) -> Self {
+        Self { skips_requests: true, ..self }
     }
 
     /// Returns the next part from the same view, or `None` after the last one.
@@ -58,7 +66,8 @@ impl BackupExport {
         let empty = Part { time_ms: self.time_ms, ..Part::default() };
         if let Some(start) = self.next.take() {
             let mut builder = PartBuilder::new(start, self.selection.shards, PART_BYTES);
-            let is_all = view.export_rows(&mut builder)? && view.export_requests(&mut builder)?;
+            let is_all = view.export_rows(&mut builder)?
+                && (self.skips_requests || view.export_requests(&mut builder)?);
             let mut part = builder.part;
             let mut next = std::mem::take(&mut part.next);
             skip_history(&mut next.row);

@@ -20,8 +20,10 @@ use api::{CollectionId, GroupId, ShardId, ShardSet};
 use raft::Node;
 use raft::group::Group;
 use state::View;
+use state::data::backup::Selection;
 
 use super::Spools;
+use super::export::CheckedExport;
 use super::frames::{Chunk, Encoder, Fallible, READ_BYTES};
 use super::sort::{RevisedKey, SortedKeys, Sorter};
 use crate::backup::cut::Timeouts;
@@ -83,9 +85,19 @@ struct SnapshotEncoder {
 }
 
 enum Stage {
-    Keys { sorter: Sorter, page: RangeRead },
+    /// etcd's format has no digests, so the shard is compared with its own before it is encoded.
+    Check {
+        export: Box<CheckedExport>,
+        page: RangeRead,
+    },
+    Keys {
+        sorter: Sorter,
+        page: RangeRead,
+    },
     Rows(SortedKeys),
-    Leases { after: Option<LeaseId> },
+    Leases {
+        after: Option<LeaseId>,
+    },
     End,
 }
 
@@ -117,10 +129,16 @@ pub(in crate::backup) async fn start(
     let limit = (LIST_BYTES * stats.rows / stats.bytes.max(1)).clamp(1, RANGE_ROWS_MAX as u64);
     let limit = u32::try_from(limit).expect("a page has few rows");
     let page = RangeRead { range: KeyRange::default(), revision: None, limit, keys_only: true };
+    let selection = Selection {
+        shards: [shard].into_iter().collect(),
+        next_collection: CollectionId(collection.0.saturating_add(1)),
+        ..Selection::default()
+    };
+    let export = CheckedExport::new(&group.store, &source.view, selection).without_requests();
     let encoder = Box::new(SnapshotEncoder {
         source,
         writer,
-        stage: Stage::Keys { sorter: Sorter::default(), page },
+        stage: Stage::Check { export: Box::new(export), page },
         node: Arc::clone(&spools.node),
         sort_path: spools.node.options.data.join(format!("spool-{}-keys", key.0)),
     });
@@ -143,10 +161,15 @@ impl CollectionView {
 }
 
 impl SnapshotEncoder {
-    /// Lists a page of keys, or encodes a row or a page of leases.
+    /// Checks some rows, lists a page of keys, or encodes a row or a page of leases.
     fn step(&mut self) -> Fallible<()> {
         let Self { source, writer, stage, node, sort_path } = self;
         match stage {
+            Stage::Check { export, page } => {
+                if export.next_part(&source.view)?.is_none() {
+                    *stage = Stage::Keys { sorter: Sorter::default(), page: page.clone() };
+                }
+            }
             Stage::Keys { sorter, page } => {
                 let found = source.read(Read::Rows(page.clone()))?.found;
                 let ReadOutput::Rows { rows, more } = found else {
@@ -209,8 +232,8 @@ impl Encoder for SnapshotEncoder {
             }
 
             self.step()?;
-            // Listing adds no frames, but the spool must be able to stop it.
-            if matches!(self.stage, Stage::Keys { .. }) {
+            // Checking and listing add no frames, but the spool must be able to stop them.
+            if matches!(self.stage, Stage::Check { .. } | Stage::Keys { .. }) {
                 break;
             }
         }

@@ -1,17 +1,26 @@
 //! Encodes one group's share of a backup from a state view, frame by frame.
 
 use std::error::Error;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::sleep;
 
 use api::backup::{LAST_FRAME, fits_format_1, frame};
-use state::data::backup::{BackupExport, Selection};
+use disk::Fault;
 use state::{Store, View};
 
+use super::export::CheckedExport;
 use crate::backup::NEEDS_FORMAT_2;
 
 /// A read stops adding frames once it has this many bytes.
 pub(super) const READ_BYTES: usize = 1 << 20;
+
+/// A report of damage restarts the node, so the client first gets this long to learn the cause.
+const REPORT_DELAY: Duration = Duration::from_millis(500);
+
+const DAMAGE_ADVICE: &str =
+    "this replica is damaged, and its node stops to repair it; try again afterwards";
 
 pub(super) type Fallible<T> = Result<T, Box<dyn Error>>;
 
@@ -30,27 +39,29 @@ pub(super) trait Encoder: Send {
 
     /// Does the same, and reports damage to the view's `store`. Every later backup would meet it.
     fn next_chunk(&mut self, store: &Store) -> Result<Chunk, String> {
-        self.encode().map_err(|error| {
-            if let Some(fault) = error.downcast_ref() {
-                store.report_damage(fault);
+        self.encode().map_err(|error| match error.downcast::<Fault>() {
+            Ok(fault) if fault.is_corruption() => {
+                let why = format!("{}; {DAMAGE_ADVICE}", fault.without_advice());
+                tokio::spawn(report_damage(store.clone(), fault));
+                why
             }
-            error.to_string()
+            Ok(fault) => fault.to_string(),
+            Err(other) => other.to_string(),
         })
     }
 }
 
-/// Produces the frames of a backup.
-pub(super) struct BackupEncoder {
-    view: View,
-    export: BackupExport,
-    /// Whether the backup has format 2. If not, a part that needs that format is an error.
-    extended: bool,
+async fn report_damage(store: Store, fault: Box<Fault>) {
+    sleep(REPORT_DELAY).await;
+    let _unless_stopping = disk::blocking::run(move || store.report_damage(&fault)).await;
 }
 
-impl BackupEncoder {
-    pub(super) fn new(view: View, selection: Selection, extended: bool) -> Self {
-        Self { export: BackupExport::new(&view, selection), view, extended }
-    }
+/// Produces the frames of a backup.
+pub(super) struct BackupEncoder {
+    pub(super) view: View,
+    pub(super) export: CheckedExport,
+    /// Whether the backup has format 2. If not, a part that needs that format is an error.
+    pub(super) extended: bool,
 }
 
 impl Encoder for BackupEncoder {
