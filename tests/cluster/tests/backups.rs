@@ -1,6 +1,7 @@
 //! Tests scheduled backups, restores from their destinations, and the repair of mistakes.
 
 mod collection;
+mod lost_write;
 mod restore;
 mod s3;
 mod schedule;
