@@ -14,6 +14,7 @@
 //! * N1: a file named `state_<sha256>.gz` is complete, because it is synced before it is renamed.
 //! * N2: the log position and membership in the header are those of the state inside.
 //! * N3: a snapshot of another cluster or group is never used.
+//! * N4: a new snapshot replaces no other unless it decompresses to the state that was copied.
 
 pub(crate) mod file;
 #[cfg(test)]
@@ -22,6 +23,8 @@ mod header;
 pub(crate) mod install;
 pub(crate) mod pack;
 pub(crate) mod store;
+#[cfg(test)]
+pub(crate) mod tests;
 
 pub use file::SnapshotFile;
 pub use header::Header;

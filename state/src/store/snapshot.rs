@@ -12,7 +12,7 @@ use disk::file::rename_durably;
 use failpoints::CrashPoint;
 
 use super::Store;
-use crate::snapshot::{SnapshotFile, pack};
+use crate::snapshot::{BadSnapshot, SnapshotFile, pack};
 
 impl Store {
     /// Returns the newest snapshot without verifying its content. Never blocks on the disk.
@@ -40,7 +40,8 @@ impl Store {
         Ok(self.newest_snapshot()?.filter(covers))
     }
 
-    /// Builds a snapshot of all received entries. Lack of space does not stop the store.
+    /// Builds a snapshot of all received entries. Neither lack of space nor a wrong encoding
+    /// stops the store.
     pub async fn take_snapshot(&self) -> Result<SnapshotFile, Fault> {
         self.checkpoint().await?;
         let store = self.clone();
@@ -52,13 +53,26 @@ impl Store {
     /// Entries continue to be applied in the meantime.
     pub fn build_snapshot(&self) -> Result<SnapshotFile, Fault> {
         let started = Instant::now();
-        let built = self.write_snapshot();
-        match &built {
-            Ok(_) => self.shared.meter.build.record(started.elapsed()),
-            Err(fault) if fault.is_out_of_space() => self.defer_snapshot(),
-            Err(fault) => self.shared.health.fail_unless_closing(fault),
+        match self.write_snapshot() {
+            Ok(built) => {
+                self.shared.meter.build.record(started.elapsed());
+                Ok(built)
+            }
+            Err(BadSnapshot::Fault(fault)) if fault.is_out_of_space() => {
+                self.defer_snapshot();
+                Err(fault)
+            }
+            Err(BadSnapshot::Fault(fault)) => {
+                self.shared.health.fail_unless_closing(&fault);
+                Err(fault)
+            }
+            // The state is intact, and a bug in the compressor would stop all replicas alike.
+            Err(bad) => {
+                let advice = "if this repeats, test the machine's memory, and report it as a bug";
+                tracing::error!(group = %self.group(), %bad, advice, "discarded a new snapshot");
+                Err(Fault::internal("build snapshot", self.directory(), bad.to_string()))
+            }
         }
-        built
     }
 
     /// Records that a snapshot did not fit on the disk.
@@ -87,7 +101,7 @@ impl Store {
         Ok(())
     }
 
-    fn write_snapshot(&self) -> Result<SnapshotFile, Fault> {
+    fn write_snapshot(&self) -> Result<SnapshotFile, BadSnapshot> {
         let shared = &*self.shared;
         shared.health.check()?;
         let goal = self.checkpoint_index();
@@ -101,7 +115,7 @@ impl Store {
             shared.free_bytes().saturating_sub(shared.options.disk_limits.spare_bytes);
         if self.expected_snapshot_bytes(state_bytes).unwrap_or(0) >= usable_bytes {
             let full = io::ErrorKind::StorageFull.into();
-            return Err(Fault::io("build snapshot", self.directory(), full));
+            return Err(Fault::io("build snapshot", self.directory(), full).into());
         }
 
         // The new snapshot replaces the one from which damage could be repaired.
@@ -110,8 +124,11 @@ impl Store {
         let mut copy = self.copy()?;
         let header = copy.header().clone();
         let workdir = shared.folder.workdir("build")?;
-        let packed = pack::pack(&mut copy, &header, &workdir.path().join("packed"))
-            .inspect_err(|_| shared.snapshots.expect_more_than(usable_bytes, state_bytes))?;
+        let packed = pack::pack(&mut copy, &header, &workdir.path().join("packed"));
+        if matches!(packed, Err(BadSnapshot::Fault(_))) {
+            shared.snapshots.expect_more_than(usable_bytes, state_bytes);
+        }
+        let packed = packed?;
         drop(copy);
         shared.steps.reach(CrashPoint::SnapshotSynced)?;
 
