@@ -54,7 +54,7 @@
 //! | `system` | `"format"` | `format:4`, without a record header; currently 2 |
 //! | `system` | `"identity"` | record, body `cluster:16 \| incarnation:16` |
 //! | `system` | `"clean"` | record, empty body; written by a clean close, removed on open |
-//! | `system` | `"journal"` | record, body `salt:8 \| last:8 \| in use:1`, of the journal |
+//! | `system` | `"journal"` | record, body `salt:8 \| last:8 \| state:1`, of the journal |
 //! | `groups` | `gid:4 \| kind:1` = 1, vote | record, body: the codec's vote |
 //! | `groups` | `gid:4 \| kind:1` = 2, purged | record, body `index:8 \| the codec's log id` |
 //! | `groups` | `gid:4 \| kind:1` = 3, committed | record, body `index:8 \| the codec's log id` |

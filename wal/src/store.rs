@@ -11,6 +11,7 @@ mod failing;
 mod lmdb;
 mod memory;
 
+use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
@@ -75,6 +76,9 @@ pub enum Change {
 /// The callback that a scan calls for each key and record. A break or a fault ends the scan.
 pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Fault> + 'v;
 
+/// A function that returns the whole content of a file.
+pub type ReadFile<'r> = dyn Fn(&Path) -> io::Result<Vec<u8>> + 'r;
+
 /// Three ordered tables with atomic, durable batches.
 ///
 /// A read sees a consistent snapshot that includes every batch whose [`apply`](Self::apply) has
@@ -96,6 +100,13 @@ pub trait Store: Send + Sync + 'static {
     /// Checks the structure of the data file, if there is one, without blocking writes.
     fn check_pages(&self) -> Result<(), Fault> {
         Ok(())
+    }
+
+    /// Verifies the journal, if there is one, as `read` returns its file, and replaces it if it is
+    /// damaged. That loses nothing, because its batches are also in memory. Returns whether it was
+    /// replaced. A fault has the same meaning as one of [`apply`](Self::apply).
+    fn scrub_journal(&self, _read: &ReadFile<'_>) -> Result<bool, Fault> {
+        Ok(false)
     }
 
     /// Returns the size of the stored data, and of the file that holds it.

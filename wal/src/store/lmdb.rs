@@ -16,15 +16,17 @@
 //! * J3: a checkpoint records its last batch in the transaction that writes the rows. A read
 //!   sees a consistent snapshot of the environment and of the rows of later batches.
 //!
-//! J1 and J2 are documented in [`journal`].
+//! J1, J2 and J4 are documented in [`journal`].
 
 mod base;
 mod batch;
 mod checkpointer;
 mod journal;
 mod recent;
+mod replay;
 mod sector;
 
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -35,13 +37,14 @@ use disk::environment::DATA_FILE;
 use disk::{Fault, FileUsage, pages};
 use parking_lot::Mutex;
 
-use self::base::{Base, Checkpoint};
+use self::base::{Base, Checkpoint, JournalState};
 use self::checkpointer::Checkpointer;
 use self::journal::Journal;
-use self::recent::{Generation, Recent};
+use self::recent::{Recent, Rows};
+use self::replay::Replay;
 use crate::identity::ADVICE;
 use crate::key::Key;
-use crate::store::{Change, Store, Table, Visit};
+use crate::store::{Change, ReadFile, Store, Table, Visit};
 
 /// How often an inspector tries to read a journal that is being written.
 const ATTEMPTS_MAX: u32 = 100;
@@ -75,24 +78,22 @@ impl LmdbStore {
 
     fn open_writable(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
         let base = Arc::new(Base::open(path, map_bytes)?);
-        let left = base.view()?.checkpointed()?;
-        let (salt, rest) = match left {
-            None => {
-                Journal::create(path)?;
-                (rand::random(), Generation::default())
-            }
-            Some(checkpointed) => {
-                if !checkpointed.in_use {
-                    Journal::create_if_incomplete(path)?;
-                }
-                (checkpointed.salt, replay(path, checkpointed)?)
-            }
-        };
+        let checkpointed = base.view()?.checkpointed()?;
+        let salt = checkpointed.map_or_else(rand::random, |checkpointed| checkpointed.salt);
+        let Replay { batches, damage } = replay::read(path, checkpointed)?;
+        if let Some(damage) = damage {
+            return Err(damage);
+        }
 
         // Skip a number: a torn batch may have used it, and its sectors could pass for parts of
         // a new batch with the same number.
-        let last = rest.last + 1;
-        base.checkpoint(&rest.rows, &[], Checkpoint { salt, last, in_use: true })?;
+        let last = batches.last + 1;
+        let to = Checkpoint { salt, last, journal: JournalState::Formatted };
+        if Journal::is_intact(path, salt, &|file| fs::read(file)) {
+            base.checkpoint(&batches.rows, &[], to)?;
+        } else {
+            replace_journal(&base, &batches.rows, to)?;
+        }
 
         let recent = Arc::new(Recent::default());
         let checkpointer = Checkpointer::start(Arc::clone(&base), Arc::clone(&recent), salt)?;
@@ -115,23 +116,28 @@ impl LmdbStore {
 
     /// Opens an existing environment read-only. Another process may be using it.
     pub fn open_read_only(path: &Path) -> Result<Self, Fault> {
+        let (store, damage) = Self::open_readable_part(path)?;
+        damage.map_or(Ok(store), Err)
+    }
+
+    /// Like [`open_read_only`](Self::open_read_only), but accepts a damaged journal. The store
+    /// then has the batches before the damage, which is returned with it.
+    pub fn open_readable_part(path: &Path) -> Result<(Self, Option<Fault>), Fault> {
         let base = Arc::new(Base::open_read_only(path)?);
         let mut attempts = 1;
-        let rest = loop {
-            let Some(checkpointed) = base.view()?.checkpointed()? else {
-                break Generation::default();
-            };
-            match replay(path, checkpointed) {
-                // The node may be writing the sectors that were just read.
-                Err(fault) if fault.is_corruption() && attempts < ATTEMPTS_MAX => {
-                    attempts += 1;
-                    thread::sleep(ATTEMPT_PAUSE);
-                }
-                read => break read?,
+        let Replay { batches, damage } = loop {
+            let checkpointed = base.view()?.checkpointed()?;
+            let replay = replay::read(path, checkpointed)?;
+            if replay.damage.is_none() || attempts == ATTEMPTS_MAX {
+                break replay;
             }
+            // The node may be writing the sectors that were just read.
+            attempts += 1;
+            thread::sleep(ATTEMPT_PAUSE);
         };
 
-        Ok(Self { writing: Mutex::new(None), recent: Arc::new(Recent::new(rest)), base })
+        let recent = Arc::new(Recent::new(batches));
+        Ok((Self { writing: Mutex::new(None), recent, base }, damage))
     }
 
     fn write(&self, open: &mut Writing, changes: &[Change]) -> Result<(), Fault> {
@@ -146,7 +152,7 @@ impl LmdbStore {
             journal.append(number, &batch)?;
             self.recent.add(number, changes)?;
         } else {
-            let to = Checkpoint { salt: *salt, last: number, in_use: true };
+            let to = Checkpoint { salt: *salt, last: number, journal: JournalState::Formatted };
             self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, changes, to))?;
             journal.rewind();
         }
@@ -156,13 +162,12 @@ impl LmdbStore {
     }
 }
 
-/// Reads the batches that the journal holds after the checkpoint.
-fn replay(path: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
-    if checkpointed.in_use {
-        journal::read(path, checkpointed)
-    } else {
-        Ok(Generation { last: checkpointed.last, ..Generation::default() })
-    }
+/// Checkpoints the journal's `rows`, and writes a new journal. The journal counts as idle
+/// meanwhile, so a crash or a full disk leaves nothing that any release would read.
+fn replace_journal(base: &Base, rows: &Rows, to: Checkpoint) -> Result<(), Fault> {
+    base.checkpoint(rows, &[], Checkpoint { journal: JournalState::Idle, ..to })?;
+    Journal::create(base.path(), to.salt)?;
+    base.checkpoint(&Rows::new(), &[], to)
 }
 
 impl Store for LmdbStore {
@@ -200,6 +205,30 @@ impl Store for LmdbStore {
         self.base.check_pages()
     }
 
+    fn scrub_journal(&self, read: &ReadFile<'_>) -> Result<bool, Fault> {
+        let path = self.path();
+        let Some(salt) = self.writing.lock().as_ref().map(|open| open.salt) else {
+            return Ok(false);
+        };
+        if Journal::is_intact(path, salt, read) {
+            return Ok(false);
+        }
+
+        // A write may have torn that read, so the verdict needs one during which writes wait.
+        let mut writing = self.writing.lock();
+        if Journal::is_intact(path, salt, read) {
+            return Ok(false);
+        }
+
+        // After a fault the store stays closed (W6).
+        let Some(open) = writing.take() else { return Ok(false) };
+        tracing::warn!(path = %path.display(), "the journal is damaged; replacing it");
+        let to = Checkpoint { salt, last: open.last, journal: JournalState::Formatted };
+        self.recent.checkpoint_all(|rows| replace_journal(&self.base, rows, to))?;
+        *writing = Some(Writing { journal: Journal::open(path, salt)?, ..open });
+        Ok(true)
+    }
+
     fn usage(&self) -> Result<FileUsage, Fault> {
         self.base.usage()
     }
@@ -220,7 +249,7 @@ impl Store for LmdbStore {
 
     fn close(&self, timeout: Duration) -> bool {
         if let Some(Writing { salt, last, .. }) = self.writing.lock().take() {
-            let to = Checkpoint { salt, last, in_use: false };
+            let to = Checkpoint { salt, last, journal: JournalState::Idle };
             // If the checkpoint fails, the journal still has the batches.
             if let Err(fault) =
                 self.recent.checkpoint_all(|rows| self.base.checkpoint(rows, &[], to))

@@ -20,6 +20,8 @@ mod inspection;
 #[cfg(test)]
 mod journal;
 #[cfg(test)]
+mod journal_damage;
+#[cfg(test)]
 mod machine;
 #[cfg(test)]
 mod misuse;

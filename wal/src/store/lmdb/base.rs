@@ -29,15 +29,29 @@ const JOURNAL_ROW: &str = "journal";
 /// The folder for compacted copies, within the log's directory.
 const SCRATCH_FOLDER: &str = "scratch";
 
-/// How much of the journal the environment contains: `salt:8 | last:8 | in use:1`.
+/// How much of the journal the environment contains: `salt:8 | last:8 | state:1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     /// The seed of the checksums of the journal's sectors.
     pub salt: u64,
     /// The last batch that is in the environment.
     pub last: u64,
-    /// Whether the journal may hold later batches.
-    pub in_use: bool,
+    /// Whether the journal may hold later batches, and how to read it.
+    pub journal: JournalState,
+}
+
+/// What a [`Checkpoint`] says about the journal.
+///
+/// Releases up to 0.5.0 read any value but 0 as `Unformatted`, and write that back at their start.
+/// So `Formatted` never describes a file that one of them has created since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JournalState {
+    /// It has no later batches, so the file does not matter.
+    Idle = 0,
+    /// It may have later batches, and a sector of zeros was never written.
+    Unformatted = 1,
+    /// It may have later batches, and every sector was sealed (J4).
+    Formatted = 2,
 }
 
 /// The size of an encoded [`Checkpoint`].
@@ -153,7 +167,7 @@ impl Base {
         let record = record::seal(&key, CHECKPOINT_BYTES, |body| {
             body.put_u64(to.salt);
             body.put_u64(to.last);
-            body.put_u8(to.in_use.into());
+            body.put_u8(to.journal as u8);
         });
         put(&mut txn, Table::System, &key, &record)?;
 
@@ -220,8 +234,12 @@ impl View {
         }
         let salt = body.get_u64();
         let last = body.get_u64();
-        let in_use = body.get_u8() != 0;
-        Ok(Some(Checkpoint { salt, last, in_use }))
+        let journal = match body.get_u8() {
+            0 => JournalState::Idle,
+            2 => JournalState::Formatted,
+            _ => JournalState::Unformatted,
+        };
+        Ok(Some(Checkpoint { salt, last, journal }))
     }
 
     pub(super) fn get(&self, table: Table, key: &Key) -> Result<Option<&[u8]>, Fault> {

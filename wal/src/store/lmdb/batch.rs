@@ -10,7 +10,7 @@ use crate::store::{Change, Table};
 
 /// Larger batches go straight to the environment, because writing them twice would take longer
 /// than the sync that the journal saves.
-const BYTES_MAX: usize = 256 << 10;
+pub(super) const BYTES_MAX: usize = 256 << 10;
 
 /// The overhead per record: the table and two lengths.
 const HEAD_BYTES: usize = 1 + 1 + 4;

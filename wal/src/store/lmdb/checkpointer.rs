@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::base::{Base, Checkpoint};
+use super::base::{Base, Checkpoint, JournalState};
 use super::recent::{Generation, Recent};
 
 /// The checkpoint thread. Dropping this value stops and joins it.
@@ -39,7 +39,7 @@ impl Checkpointer {
 
 fn run(base: &Base, recent: &Recent, salt: u64, jobs: &Receiver<Arc<Generation>>) {
     for generation in jobs {
-        let to = Checkpoint { salt, last: generation.last, in_use: true };
+        let to = Checkpoint { salt, last: generation.last, journal: JournalState::Formatted };
         let result =
             panic::catch_unwind(AssertUnwindSafe(|| base.checkpoint(&generation.rows, &[], to)));
         let result = result.unwrap_or_else(|_panic| {

@@ -10,34 +10,36 @@
 //! * J1: a batch is only overwritten once it is durable in the environment.
 //! * J2: batches have consecutive numbers, and each is written after the one before is synced.
 //!   So only the last batch can be torn by a crash; any other incomplete batch is damage.
+//! * J4: every sector is sealed before the first batch is written, so zeros are damage. The
+//!   checkpoint says whether that holds, because releases up to 0.5.0 fill a new file with zeros.
 //!
 //! # Limits
 //!
 //! The file has a fixed size: two halves of [`HALF_BYTES`].
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use disk::Fault;
 use disk::direct::DirectFile;
 use disk::fault::OrFault;
 use failpoints::CrashPoint;
 
-use super::base::Checkpoint;
-use super::batch;
-use super::recent::Generation;
-use super::sector::{self, SECTOR_BYTES, Sector};
+use super::sector::{self, SECTOR_BYTES};
+use crate::store::ReadFile;
 
 /// The journal's file name in the environment's directory.
-const FILE: &str = "journal";
+pub(super) const FILE: &str = "journal";
 
 /// The size of each half. It holds a few thousand small batches, about a second on a busy node.
 const HALF_BYTES: usize = 2 << 20;
 
-const HALF_SECTORS: usize = HALF_BYTES / SECTOR_BYTES;
+/// The number of sectors in each half.
+pub(super) const HALF_SECTORS: usize = HALF_BYTES / SECTOR_BYTES;
+
+/// The size of the file.
+pub(super) const FILE_BYTES: usize = 2 * HALF_BYTES;
 
 /// The journal, open for writing.
 #[derive(Debug)]
@@ -52,24 +54,31 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Durably creates an empty journal in `directory`.
-    pub(super) fn create(directory: &Path) -> Result<(), Fault> {
+    /// Durably writes a journal without batches in `directory`. The checkpoint must say that the
+    /// journal is idle, because a crash may leave any part of the file.
+    pub(super) fn create(directory: &Path, salt: u64) -> Result<(), Fault> {
         let path = directory.join(FILE);
-        let fault = "create journal";
-        let mut file = File::create(&path).or_fault(fault, &path)?;
-        // Write zeros instead of only allocating: the first write to a block that is only
-        // allocated costs another sync.
-        (0..2).try_for_each(|_| file.write_all(&[0; HALF_BYTES])).or_fault(fault, &path)?;
-        file.sync_all().or_fault(fault, &path)?;
+        let temporary = path.with_extension("tmp");
+        let sectors = (0..2 * HALF_SECTORS).map(|number| sector::seal_unused(salt, number));
+        let content = sectors.collect::<Vec<_>>().concat();
+
+        // A new file avoids the bad blocks of the old one, but overwriting needs no free space.
+        match overwrite(&temporary, &content) {
+            Ok(()) => fs::rename(&temporary, &path).or_fault("replace journal", &path)?,
+            Err(fault) if fault.is_disk_full() => {
+                disk::file::remove_if_present(&temporary)?;
+                overwrite(&path, &content)?;
+            }
+            Err(fault) => return Err(fault),
+        }
         disk::file::sync_directory(directory)
     }
 
-    /// Recreates the journal if the file is missing or has the wrong length. Only for a journal
-    /// that is not in use, whose batches are all checkpointed.
-    pub(super) fn create_if_incomplete(directory: &Path) -> Result<(), Fault> {
-        let found = fs::metadata(directory.join(FILE));
-        let is_whole = found.is_ok_and(|file| file.len() == 2 * HALF_BYTES as u64);
-        if is_whole { Ok(()) } else { Self::create(directory) }
+    /// Whether `read` returns the journal in `directory` with every sector sealed (J4).
+    pub(super) fn is_intact(directory: &Path, salt: u64, read: &ReadFile<'_>) -> bool {
+        let Ok(content) = read(&directory.join(FILE)) else { return false };
+        let is_sealed = |(number, bytes)| matches!(sector::open(salt, number, bytes), Ok(Some(_)));
+        content.len() == FILE_BYTES && content.chunks(SECTOR_BYTES).enumerate().all(is_sealed)
     }
 
     /// Opens the journal in `directory`, which must be fully checkpointed.
@@ -110,63 +119,13 @@ impl Journal {
     }
 }
 
-/// Reads the batches of the journal in `directory` that follow the checkpoint.
-pub(super) fn read(directory: &Path, checkpointed: Checkpoint) -> Result<Generation, Fault> {
-    let path = directory.join(FILE);
-    let damaged = |what: String| Fault::corrupt("read journal", &path, what);
-    let file = match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(damaged("the file is missing, but may have held the latest writes".into()));
-        }
-        read => read.or_fault("read journal", &path)?,
+/// Gives the file this content and syncs it. An existing file keeps its blocks.
+fn overwrite(path: &Path, content: &[u8]) -> Result<(), Fault> {
+    let write = || {
+        let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
+        file.write_all(content)?;
+        file.set_len(content.len() as u64)?;
+        file.sync_all()
     };
-    if file.len() != 2 * HALF_BYTES {
-        return Err(damaged(format!("found {} bytes, expected {}", file.len(), 2 * HALF_BYTES)));
-    }
-    let sectors = file.chunks_exact(SECTOR_BYTES).enumerate().map(|(number, sector)| {
-        let opened = sector::open(checkpointed.salt, number, sector);
-        opened.map_err(|_| damaged(format!("sector {number} is damaged")))
-    });
-    let sectors = sectors.collect::<Result<Vec<_>, _>>()?;
-
-    let mut batches: BTreeMap<_, _> = sectors.chunks(HALF_SECTORS).flat_map(whole).collect();
-    let mut left = Generation { last: checkpointed.last, ..Generation::default() };
-    while let Some(batch) = batches.remove(&(left.last + 1)) {
-        let number = left.last + 1;
-        let changes = batch::decode(Bytes::from(batch));
-        left.add(number, &changes.ok_or_else(|| damaged(format!("batch {number} is malformed")))?);
-    }
-    // Only the next batch, whose sync was interrupted, may have left sectors behind (J2).
-    let beyond = sectors.iter().flatten().map(|sector| sector.batch).max();
-    if beyond > Some(left.last + 1) {
-        let lost = left.last + 1;
-        let seen = beyond.unwrap_or_default();
-        return Err(damaged(format!("batch {lost} is incomplete, but batch {seen} exists")));
-    }
-    Ok(left)
-}
-
-/// Returns the complete batches at the start of a half. Later sectors are from its previous use.
-fn whole(half: &[Option<Sector<'_>>]) -> Vec<(u64, Vec<u8>)> {
-    let mut batches: Vec<(u64, Vec<u8>)> = Vec::new();
-    let mut rest = half;
-    while let Some(Some(first)) = rest.first() {
-        let follows = batches.last().is_none_or(|(last, _)| last + 1 == first.batch);
-        let Some((parts, behind)) = rest.split_at_checked(usize::from(first.left) + 1) else {
-            break;
-        };
-        let is_part = |(index, part): (usize, &Option<Sector<'_>>)| {
-            part.is_some_and(|part| {
-                part.batch == first.batch && usize::from(part.left) + index + 1 == parts.len()
-            })
-        };
-        if !follows || !parts.iter().enumerate().all(is_part) {
-            break;
-        }
-
-        let body = parts.iter().flatten().flat_map(|part| part.body).copied().collect();
-        batches.push((first.batch, body));
-        rest = behind;
-    }
-    batches
+    write().or_fault("create journal", path)
 }

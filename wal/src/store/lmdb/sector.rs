@@ -58,7 +58,12 @@ pub(super) fn seal(salt: u64, first: usize, batch: u64, body: &[u8]) -> Vec<u8> 
     sealed
 }
 
-/// Verifies and parses sector `number`. Returns `None` if it was never written.
+/// Encodes sector `number` of a new journal. It belongs to batch 0, which is never replayed.
+pub(super) fn seal_unused(salt: u64, number: usize) -> Vec<u8> {
+    seal(salt, number, 0, &[])
+}
+
+/// Verifies and parses sector `number`. Returns `None` if it is all zeros.
 pub(super) fn open(salt: u64, number: usize, sector: &[u8]) -> Result<Option<Sector<'_>>, Damaged> {
     let (seal, rest) = sector.split_first_chunk::<SEAL_BYTES>().ok_or(Damaged)?;
     if u64::from_be_bytes(*seal) != sum(salt, number, rest) {
@@ -71,6 +76,18 @@ pub(super) fn open(salt: u64, number: usize, sector: &[u8]) -> Result<Option<Sec
     let length = usize::from(u16::from_be_bytes(*length));
     let body = body.get(..length).ok_or(Damaged)?;
     Ok(Some(Sector { batch: u64::from_be_bytes(*batch), left: u16::from_be_bytes(*left), body }))
+}
+
+/// Parses a sector that [`open`] has rejected, if only its padding is damaged.
+pub(super) fn salvage(salt: u64, number: usize, sector: &[u8]) -> Option<Sector<'_>> {
+    let (head, space) = sector.split_first_chunk::<HEAD_BYTES>()?;
+    let length = usize::from(u16::from_be_bytes(*head.last_chunk()?));
+    let body = space.get(..length)?;
+
+    let mut restored = [head.as_slice(), body].concat();
+    restored.resize(SECTOR_BYTES, 0);
+    let Sector { batch, left, .. } = open(salt, number, &restored).ok()??;
+    Some(Sector { batch, left, body })
 }
 
 fn sum(salt: u64, number: usize, rest: &[u8]) -> u64 {
@@ -123,6 +140,36 @@ mod tests {
                 assert_eq!(open(SALT, 3, &flipped), Err(Damaged), "bit {bit}");
             }
         }
+    }
+
+    #[test]
+    fn a_sector_is_salvaged_only_if_the_flipped_bit_is_in_its_padding() {
+        let sector = seal(SALT, 3, 9, b"body");
+        let intact = open(SALT, 3, &sector).unwrap();
+        for bit in 0..SECTOR_BYTES * 8 {
+            let mut flipped = sector.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let expected = if bit / 8 < HEAD_BYTES + b"body".len() { None } else { intact };
+            assert_eq!(salvage(SALT, 3, &flipped), expected, "bit {bit}");
+        }
+
+        let mut headless = sector;
+        headless[..HEAD_BYTES].fill(0);
+        assert_eq!(salvage(SALT, 3, &headless), None);
+    }
+
+    #[test]
+    fn fuzz_salvaged_sectors() {
+        let seeds = [seal_unused(SALT, 0), seal(SALT, 0, 2, b"body")];
+        Target::new("salvaged sectors", seeds).memory(|bytes| 2 * bytes + 4096).run(|input| {
+            match input.decode(|_| salvage(SALT, 0, input.bytes)) {
+                Some(sector) => {
+                    assert!(sector.body.is_empty() || sector.body == b"body");
+                    Taken::Read
+                }
+                None => Taken::refused("damaged"),
+            }
+        });
     }
 
     #[test]
