@@ -43,6 +43,11 @@ where
         self.group.span.read().purged.as_ref().map(|purged| purged.index)
     }
 
+    /// Returns the id of the last entry, which may be purged or not durable yet.
+    pub fn last_log_id(&self) -> Option<LogIdOf<C>> {
+        self.group.span.read().last.clone()
+    }
+
     /// Returns the last log id known to be committed. Raft saves it before it applies the entry,
     /// so it is never behind the state machine.
     pub fn committed(&self) -> Option<LogIdOf<C>> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -53,6 +54,7 @@ pub(crate) struct Inner {
     pub(crate) shared: Arc<Shared>,
     pub(crate) reads: Arc<Semaphore>,
     options: Options,
+    last_shutdown: Shutdown,
     owners: Mutex<BTreeMap<GroupId, Weak<Owner>>>,
     running: Running,
 }
@@ -98,13 +100,14 @@ impl Wal {
             watermarks: Mutex::default(),
             sync: DurationHistogram::default(),
             entries: SizeHistogram::default(),
+            stays_unclean: false.into(),
             on_fault: Box::new(on_fault),
         });
 
         let running = start(&shared, &options, driver)?;
         let reads = Arc::new(Semaphore::new(options.disk_reads.clamp(1, Semaphore::MAX_PERMITS)));
         let owners = Mutex::default();
-        let inner = Inner { shared, reads, options, owners, running };
+        let inner = Inner { shared, reads, options, last_shutdown: shutdown, owners, running };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -130,6 +133,17 @@ impl Wal {
         let span = RwLock::new(span);
         let inner = Arc::clone(&self.inner);
         Ok(Log { group: Arc::new(Group { inner, owner, codec, span, appended_bytes: 0.into() }) })
+    }
+
+    /// Whether the logs were not closed before this opening. A disk that drops synced writes in a
+    /// power loss may then have shortened them.
+    pub fn was_unclean(&self) -> bool {
+        self.inner.last_shutdown == Shutdown::Unclean
+    }
+
+    /// Makes [`was_unclean`](Self::was_unclean) give the same result after the next close.
+    pub fn keep_unclean(&self) {
+        self.inner.shared.stays_unclean.store(self.was_unclean(), Ordering::SeqCst);
     }
 
     /// Whether the group's log is still in use, in which case it cannot be opened.

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -51,6 +52,8 @@ pub(crate) struct Shared {
     pub(crate) sync: DurationHistogram,
     /// How many entries each batch held.
     pub(crate) entries: SizeHistogram,
+    /// Whether a close leaves out the marker of a clean shutdown.
+    pub(crate) stays_unclean: AtomicBool,
     pub(crate) on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
 
@@ -259,7 +262,9 @@ impl Writer {
     fn close(&mut self, piggybacked: Vec<Change>) -> Turn {
         let mut changes = mem::take(&mut self.unsynced);
         changes.extend(piggybacked);
-        changes.push(identity::clean_marker());
+        if !self.shared.stays_unclean.load(Ordering::SeqCst) {
+            changes.push(identity::clean_marker());
+        }
         match self.shared.store.apply(&changes) {
             Ok(()) => {
                 CrashPoint::LogMarkedClean.reached();

@@ -31,6 +31,7 @@ impl Bench {
             watermarks: Mutex::default(),
             sync: DurationHistogram::default(),
             entries: SizeHistogram::default(),
+            stays_unclean: false.into(),
             on_fault: Box::new(move |_fault| {
                 let _earlier = counted.fetch_add(1, Ordering::SeqCst);
             }),

@@ -74,6 +74,30 @@ fn the_clean_marker_exists_only_after_a_clean_close() {
 }
 
 #[test]
+fn an_unclean_shutdown_is_remembered_across_a_close_only_on_request() {
+    let store = MemoryStore::new();
+    let open = || {
+        Wal::on_store(Arc::new(store.clone()), identity(1), options(), Driver::Inline, no_fault)
+            .unwrap()
+    };
+    let close_and_keep = |wal: Wal| {
+        wal.keep_unclean();
+        wal.close().unwrap();
+    };
+
+    close_and_keep(open());
+    assert!(!open().was_unclean());
+
+    // That opening was dropped without a close.
+    close_and_keep(open());
+    let wal = open();
+    assert!(wal.was_unclean());
+
+    wal.close().unwrap();
+    assert!(!open().was_unclean());
+}
+
+#[test]
 fn a_second_opening_in_this_process_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), identity(1), options(), no_fault).unwrap();
