@@ -6,7 +6,7 @@
 //! reads ([`crate::request::confirmations`]).
 //!
 //! Election timeouts are part of openraft's configuration, and the log supplies the last log id
-//! that candidates are compared by.
+//! that candidates are compared by. After an unclean stop, a `survey` restricts votes further.
 //!
 //! # Invariants
 //!
@@ -16,6 +16,7 @@
 
 pub(crate) mod failover;
 pub(crate) mod idle;
+pub(crate) mod survey;
 pub mod transfer;
 
 use std::sync::Arc;
@@ -36,7 +37,7 @@ use state::membership::encode_log_id;
 use crate::consensus::Types;
 use crate::consensus::message;
 use crate::group::Group;
-use crate::group::link::{Link, unreachable};
+use crate::group::link::{Link, Network, unreachable};
 use crate::group::registry::{GroupRegistry, peer_name, reject};
 
 /// Requests a member's vote or pre-vote.
@@ -46,11 +47,22 @@ pub async fn request_vote(
     pre_vote: bool,
     ttl: Duration,
 ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+    // openraft counts a candidate's own vote without asking, so it must get no others (C7).
+    let Network { cluster, group: gid, .. } = &link.network;
+    if !cluster.group(*gid).is_ok_and(|group| group.may_vote_for(request.last_log_id)) {
+        return Err(unreachable("another voter may have a newer log"));
+    }
+
     let mut client = CampaignClient::new(link.peer()?.control.clone());
     let call = client.vote(message::vote_request(link.route(), request, pre_vote));
     let response = tokio::time::timeout(ttl, call).await.map_err(unreachable)?;
     let response = response.map_err(unreachable)?.into_inner();
-    message::read_vote_response(response).map_err(unreachable)
+    let response = message::read_vote_response(response).map_err(unreachable)?;
+
+    if let Ok(group) = cluster.group(*gid) {
+        group.survey.record(link.to, response.last_log_id);
+    }
+    Ok(response)
 }
 
 /// Notifies a member that the leader is transferring leadership.
@@ -85,8 +97,13 @@ impl Campaign for CampaignService {
 
         let candidate = request.vote.leader_id.node_id;
         let last = request.last_log_id;
-        let response = group.handle.vote(request, pre_vote).await;
-        let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        group.survey.record(candidate, last);
+
+        // A pre-vote yields the vote and the last log id for a rejection, and changes nothing.
+        let may_grant = group.may_vote_for(last);
+        let response = group.handle.vote(request, pre_vote || !may_grant).await;
+        let mut response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        response.vote_granted &= may_grant;
         if response.last_log_id > last {
             group.stale_candidate.send_replace(Some(candidate));
         }

@@ -20,6 +20,7 @@ pub mod registry;
 mod rejected;
 pub mod standing;
 mod steps;
+pub mod survey;
 pub mod time;
 pub mod view;
 pub mod working_clock;
@@ -45,6 +46,7 @@ use self::outbound::Outbound;
 use self::pacing::Pacing;
 use self::read_index::ReadIndex;
 use self::reader::{Confirm, Reader};
+use self::survey::Survey;
 use self::time::GroupTime;
 use self::view::Cluster;
 use self::working_clock::WorkingClock;
@@ -88,6 +90,8 @@ pub struct Group {
     pub arrival: Arc<Semaphore>,
     /// The last candidate whose log was shorter than this member's.
     pub(crate) stale_candidate: watch::Sender<Option<NodeId>>,
+    /// Restricts the replica's votes after an unclean stop.
+    pub(crate) survey: Survey,
     /// The leader changes that this replica has observed.
     pub(crate) leader_changes: Arc<LeaderChanges>,
     /// The number of incoming snapshots that were interrupted or rejected.
@@ -172,6 +176,7 @@ impl Group {
             working_clock: Mutex::default(),
             arrival: Arc::new(Semaphore::new(1)),
             stale_candidate: watch::Sender::default(),
+            survey: Survey::default(),
             leader_changes,
             arrivals_failed: Counter::default(),
             commits,
@@ -201,6 +206,11 @@ impl Group {
     pub fn set_caught_up(&self) {
         self.caught_up.store(true, Ordering::SeqCst);
         self.handle.0.runtime_config().elect(true);
+    }
+
+    /// Whether the replica's survey lets it vote for a candidate with this last log id (C7).
+    pub(crate) fn may_vote_for(&self, last_log_id: Option<LogId>) -> bool {
+        self.survey.allows(last_log_id, self.shared.cluster.view().voters(self.gid))
     }
 
     /// Whether the replica was removed from the view while its node keeps running. Requests must
