@@ -1,10 +1,11 @@
 //! The simulated disk of a node.
 //!
-//! The log is in memory and outlives the node: synced writes always survive a crash, and unsynced
+//! The log is in memory and outlives the node: synced writes survive a crash, and unsynced
 //! writes are lost. The states are real LMDB environments in a temporary directory. A power loss
 //! keeps their last checkpoints, and garbles every page that the next one could have written.
 //!
-//! A disk can be slow, hang, fail at a chosen write, fill up, and be wiped or restored.
+//! A disk can be slow, hang, fail at a chosen write, drop the log's last synced writes, fill up,
+//! and be wiped or restored.
 
 use std::fs;
 use std::io;
@@ -23,7 +24,11 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use state::LmdbFlush;
 use state::flush::FailingFlush;
-use wal::store::{FailingStore, Failure, MemoryStore};
+use wal::Store;
+use wal::key::Key;
+use wal::store::{Change, FailingStore, Failure, Table};
+
+use crate::revocable_log::RevocableLog;
 
 /// The file of a real log.
 const LOG_FILE: &str = "data.mdb";
@@ -50,13 +55,13 @@ pub struct SimDisk {
 /// A copy of a data directory; by default of an empty one.
 #[derive(Default)]
 pub struct Backup {
-    log: MemoryStore,
+    log: RevocableLog,
     folders: Vec<PathBuf>,
     files: Vec<(PathBuf, Vec<u8>)>,
 }
 
 struct DiskState {
-    log: MemoryStore,
+    log: RevocableLog,
     /// Performs the state writes of the node's current run.
     flush: Arc<dyn state::Flush>,
     machine: usize,
@@ -95,7 +100,7 @@ enum Breaks {
 impl Default for DiskState {
     fn default() -> Self {
         Self {
-            log: MemoryStore::new(),
+            log: RevocableLog::default(),
             flush: Arc::new(LmdbFlush),
             machine: 0,
             boot: 0,
@@ -154,6 +159,23 @@ impl SimDisk {
     pub fn repair(&self) -> bool {
         let mut inner = self.inner.lock();
         std::mem::replace(&mut inner.breaks, Breaks::Nothing) == Breaks::Broke
+    }
+
+    /// Drops the log's last synced batches, back to the one with this entry. Returns whether the
+    /// entry is gone. The node must be down.
+    pub fn drop_entry(&self, gid: GroupId, index: u64) -> bool {
+        let log = self.inner.lock().log.clone();
+        let is_gone = || matches!(log.get(Table::Log, &Key::entry(gid, index)), Ok(None));
+        while !is_gone() && log.drop_last_batch() {}
+        is_gone()
+    }
+
+    /// Marks the log of a crashed node as closed, so that its next votes wait for no other voter.
+    pub fn hide_crash(&self) {
+        let key = Key::system("clean");
+        let record = wal::record::seal(&key, 0, |_empty| {});
+        let marker = Change::Put { table: Table::System, key, record };
+        self.inner.lock().log.apply(&[marker]).expect("a store in memory cannot fail");
     }
 
     /// Sets the free space. `None` restores the default.
@@ -293,6 +315,7 @@ impl Storage for SimDisk {
             }
             Breaks::Nothing | Breaks::Log(..) | Breaks::Broke => Arc::new(LmdbFlush),
         };
+        inner.log.checkpoint();
         let log = Arc::new(inner.log.clone());
         Ok(match inner.breaks {
             Breaks::Log(batch, failure) => Arc::new(FailingStore::new(log, batch, failure)),
@@ -315,7 +338,7 @@ impl Storage for SimDisk {
         let Some(total_bytes) = inner.capacity_bytes else {
             return Ok(Space { total_bytes: CAPACITY_BYTES, free_bytes: inner.free_bytes });
         };
-        let log_bytes = wal::Store::usage(&inner.log)?.file_bytes;
+        let log_bytes = inner.log.usage()?.file_bytes;
         let used_bytes = log_bytes + size_of_tree(data).or_fault("measure files", data)?;
         Ok(Space { total_bytes, free_bytes: total_bytes.saturating_sub(used_bytes) })
     }

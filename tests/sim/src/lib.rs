@@ -2,8 +2,8 @@
 //!
 //! The simulator runs production nodes, from the router down to log and state, on simulated links,
 //! clocks and disks ([`turmoil`]). It replaces connections ([`net`]), the wall clock and randomness
-//! ([`node`]), and the log's storage and the log and state threads ([`mod@disk`]). A small
-//! [`frontend`] replaces HTTP and TLS.
+//! ([`node`]), and the log's storage and the log and state threads ([`mod@disk`],
+//! [`revocable_log`]). A small [`frontend`] replaces HTTP and TLS.
 //!
 //! * [`plan`] derives the setup from a seed, and [`faults`] the faults. [`distance`] adds latency
 //!   between nodes.
@@ -38,6 +38,7 @@ pub mod one;
 pub mod plan;
 pub mod quiescence;
 pub mod replicas;
+pub mod revocable_log;
 pub mod run;
 pub mod scenario;
 pub mod scenarios;

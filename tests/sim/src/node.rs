@@ -95,6 +95,8 @@ pub struct SimNode {
     has_tasks: Notify,
     /// Whether the node has stopped in its current run because it was removed.
     removed: AtomicBool,
+    /// Whether the node has finished a graceful shutdown in its current run.
+    stopped: AtomicBool,
     /// Triggers a graceful shutdown.
     pub stop: Notify,
     up: Up,
@@ -133,6 +135,7 @@ impl SimNode {
             tasks: Mutex::default(),
             has_tasks: Notify::new(),
             removed: AtomicBool::new(false),
+            stopped: AtomicBool::new(false),
             stop: Notify::new(),
             up,
             wire,
@@ -182,6 +185,7 @@ impl SimNode {
         self.up.set(&self.name, false);
         node.stop().await;
         self.removed.store(removed, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
         // The host keeps running after the node stops, as a machine does.
         std::future::pending().await
     }
@@ -291,6 +295,11 @@ impl SimNode {
         self.removed.load(Ordering::Relaxed)
     }
 
+    /// Whether it has finished a graceful shutdown.
+    pub fn has_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+
     /// Simulates a power loss. The node must be down.
     pub fn lose_power(&self, seed: u64) {
         self.disk.lose_power(&self.data, seed).expect("the simulated disks' files can be torn");
@@ -312,6 +321,7 @@ impl SimNode {
         *self.running.lock() = None;
         self.tasks.lock().clear();
         self.removed.store(false, Ordering::Relaxed);
+        self.stopped.store(false, Ordering::Relaxed);
     }
 
     /// Takes the fatal error that the node reported, if any.

@@ -26,6 +26,7 @@ pub mod leaders;
 pub mod lease_outages;
 pub mod locks;
 pub mod losses;
+pub mod lost_writes;
 pub mod machine;
 pub mod members;
 pub mod move_failures;
@@ -43,11 +44,12 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 36] = [
+pub static ALL: [&[Scenario]; 37] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
     &crashes::ALL,
+    &lost_writes::ALL,
     &disks::ALL,
     &churn::ALL,
     &clocks::ALL,

@@ -91,6 +91,8 @@ fn figure_8(scene: &mut Scene<'_, '_>) -> Checked {
         scene.pass_some(if long { 0..300 } else { 0..13 })?;
         if let Some(leader) = leader {
             scene.crash(leader);
+            // Two nodes are always down, so the wait for them would leave most rounds leaderless.
+            scene.testbed.node(leader).disk.hide_crash();
         }
         if (0..scene.size()).filter(|n| scene.is_up(*n)).count() < scene.size() / 2 + 1 {
             let n = scene.rng.random_range(0..scene.size());
