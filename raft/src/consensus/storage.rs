@@ -29,8 +29,12 @@ pub fn connect(log: wal::Log<Types, Codec>, store: Store) -> (Log, StateMachine)
     (Log(log), machine)
 }
 
-/// Makes the log agree with a state that has `applied` entries which the log may never have had,
-/// because it is another replica's copy. openraft then purges the log up to the state.
+/// Makes the log agree with a state that has `applied` entries which the log lacks. openraft then
+/// purges the log up to the state.
+///
+/// The state may be another replica's copy, or the disk may have dropped the end of the log. Either
+/// way it has only committed entries, so it is the better record. Whatever else was dropped is left
+/// to the replica's [survey](crate::group::survey).
 pub async fn align_log(log: &mut wal::Log<Types, Codec>, applied: Option<LogId>) -> io::Result<()> {
     let mut reader = log.reader();
     let known = reader.committed().max(log.get_log_state().await?.last_purged_log_id);
@@ -39,6 +43,12 @@ pub async fn align_log(log: &mut wal::Log<Types, Codec>, applied: Option<LogId>)
     // The state has only committed entries, so any that differ from them never were.
     let held = reader.try_get_log_entries(applied.index..=applied.index).await?;
     if held.first().map(|entry| entry.log_id) != Some(applied) {
+        tracing::warn!(
+            group = %log.gid(),
+            applied = applied.index,
+            "the log lacks the state's last entry; unless the state was just copied from another \
+             node, the disk has lost synced writes"
+        );
         log.truncate_after(known).await?;
     }
 
