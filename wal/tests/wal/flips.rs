@@ -19,6 +19,9 @@ use crate::harness::{identity, options};
 /// The number of flips in each of a cleanly closed log and a crashed one.
 const FLIPS: usize = 250;
 
+/// The start of the journal, which the last appends of [`fill`] occupy. The rest is unused.
+const JOURNAL_USED_BYTES: u64 = 192 << 10;
+
 const GROUPS: [GroupId; 3] = [GroupId(0), GroupId(1), GroupId(2)];
 
 type Shown = Vec<(Option<Vote>, Option<LogId>, Option<LogId>, Vec<Entry>)>;
@@ -135,7 +138,10 @@ async fn a_bit_flipped_anywhere_in_a_stopped_log_is_rejected_or_harmless() {
                 1..=3 => "journal",
                 _ => DATA_FILE,
             };
-            let bytes = fs::metadata(from.join(file)).unwrap().len();
+            let mut bytes = fs::metadata(from.join(file)).unwrap().len();
+            if file == "journal" && run % 50 != 1 {
+                bytes = JOURNAL_USED_BYTES;
+            }
             let place = (file, random.random_range(0..bytes * 8));
             let end = flip(from, flipped.path(), place, (&before, &later)).await;
             *ends.entry(end).or_default() += 1;
