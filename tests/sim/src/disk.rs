@@ -161,6 +161,13 @@ impl SimDisk {
         std::mem::replace(&mut inner.breaks, Breaks::Nothing) == Breaks::Broke
     }
 
+    /// Drops up to this many of the log's last synced batches, and returns whether any was dropped.
+    /// The node must be down.
+    pub fn drop_batches(&self, batches: usize) -> bool {
+        let log = self.inner.lock().log.clone();
+        (0..batches).take_while(|_| log.drop_last_batch()).count() > 0
+    }
+
     /// Drops the log's last synced batches, back to the one with this entry. Returns whether the
     /// entry is gone. The node must be down.
     pub fn drop_entry(&self, gid: GroupId, index: u64) -> bool {

@@ -13,11 +13,16 @@ use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use wal::store::Failure;
 
+use crate::revocable_log::REVOCABLE_MAX;
+
 /// How often a fault is redrawn if its nodes already have another fault.
 const THROWS_MAX: usize = 20;
 
 /// How long a node gets no new fault after one has ended, so that it can restart.
 pub const RECOVERY_TIME: Duration = Duration::from_secs(1);
+
+/// How long a cluster gets to elect leaders and to replicate the writes that some disks dropped.
+const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 
 /// How far a wall clock is off at most, milliseconds: two hours.
 const SKEW_MS_MAX: i64 = 7_200_000;
@@ -29,6 +34,9 @@ pub enum Fault {
     Kill(Vec<usize>),
     /// These nodes lose their power and come back at its end.
     PowerLoss(Vec<usize>),
+    /// These nodes, which are all, lose their power. The disks of a minority drop up to this many
+    /// synced batches of their logs. A leader comes back at its end, and the others before.
+    LostWrites(Vec<usize>, usize),
     /// This node shuts down gracefully, and restarts when the fault ends.
     Stop(usize),
     /// Nothing passes between the two sides. A node on neither side reaches both.
@@ -76,11 +84,12 @@ pub struct Planned {
 pub const ZONE_LOSSES: [&str; 3] = ["zone-kill", "zone-power-loss", "zone-partition"];
 
 /// What the other faults are called in histories.
-pub const KINDS: [&str; 28] = [
+pub const KINDS: [&str; 29] = [
     "kill",
     "kill-all",
     "power-loss",
     "power-loss-all",
+    "lost-writes",
     "stop",
     "partition",
     "bridge",
@@ -115,6 +124,7 @@ impl Fault {
             Self::Kill(_) => "kill",
             Self::PowerLoss(nodes) if nodes.len() > 2 => "power-loss-all",
             Self::PowerLoss(_) => "power-loss",
+            Self::LostWrites(..) => "lost-writes",
             Self::Stop(_) => "stop",
             Self::Partition(one, other) if one.len() == other.len() => "bridge",
             Self::Partition(..) => "partition",
@@ -139,15 +149,15 @@ impl Fault {
     }
 
     /// Whether the fault always takes effect. A disk failure does not, because the node may never
-    /// reach the chosen write.
+    /// reach the chosen write, or have none to drop.
     pub fn is_certain(&self) -> bool {
-        !matches!(self, Self::BrokenLog(..) | Self::BrokenState(..))
+        !matches!(self, Self::BrokenLog(..) | Self::BrokenState(..) | Self::LostWrites(..))
     }
 
     /// The nodes that must have no other fault at the same time.
     pub fn nodes(&self) -> &[usize] {
         match self {
-            Self::Kill(nodes) | Self::PowerLoss(nodes) => nodes,
+            Self::Kill(nodes) | Self::PowerLoss(nodes) | Self::LostWrites(nodes, _) => nodes,
             Self::ZoneLoss(fault) => fault.nodes(),
             Self::Stop(node)
             | Self::SlowDisk(node, _)
@@ -206,6 +216,26 @@ pub fn add_zone_loss(
             && are_free(fault.nodes(), begin..end, std::slice::from_ref(other))
     });
     planned.push(Planned { fault: Fault::ZoneLoss(Box::new(fault)), begin, end });
+    planned.sort_by_key(|fault| fault.begin);
+}
+
+/// Adds a power loss that drops synced writes within `span`, and removes the faults around it. They
+/// could silence the last holder of a write for longer than the others wait, and such a loss is not
+/// always noticed.
+pub fn add_lost_writes(
+    rng: &mut SmallRng,
+    nodes: usize,
+    span: Range<Duration>,
+    planned: &mut Vec<Planned>,
+) {
+    let length = between(rng, 1_000, 3_000).min(span.end - span.start);
+    let begin = rng.random_range(span.start..=span.end - length);
+    let end = begin + length;
+    planned
+        .retain(|other| other.end + RECOVERY_TIME <= begin || end + CATCH_UP_TIME <= other.begin);
+
+    let fault = Fault::LostWrites((0..nodes).collect(), rng.random_range(1..=REVOCABLE_MAX));
+    planned.push(Planned { fault, begin, end });
     planned.sort_by_key(|fault| fault.begin);
 }
 

@@ -1,11 +1,17 @@
 //! Injects the faults of a plan while clients write.
 
+use std::cmp::Reverse;
+
+use api::GroupId;
 use oracle::{Fault as FaultLine, Line};
+use rand::RngExt;
+use rand::seq::IteratorRandom;
 
 use crate::backups::Backups;
 use crate::changes::Operator;
 use crate::coordination::move_shards;
 use crate::faults::{Fault, Planned};
+use crate::liveness::minority_of;
 use crate::testbed::{DOWN, Testbed, nanos};
 
 /// How often a run with the coordination workload moves its shards, and takes a backup.
@@ -59,10 +65,11 @@ fn begin(testbed: &mut Testbed<'_>, planned: &Planned) {
         Fault::PowerLoss(nodes) => {
             for n in nodes {
                 testbed.crash(*n, planned.end);
-                let seed = rand::RngExt::random(&mut testbed.rng);
+                let seed = testbed.rng.random();
                 testbed.with(*n, |node| node.lose_power(seed));
             }
         }
+        Fault::LostWrites(nodes, batches) => lose_writes(testbed, nodes, *batches, planned),
         Fault::Stop(n) => testbed.with(*n, |node| node.stop.notify_one()),
         Fault::Partition(one, other) => testbed.links(one, other, |sim, a, b| sim.partition(a, b)),
         Fault::OneWay(from, to) => {
@@ -96,6 +103,27 @@ fn begin(testbed: &mut Testbed<'_>, planned: &Planned) {
     }
 }
 
+/// Aims at one group: its leader returns last, and the followers that are furthest drop writes.
+fn lose_writes(testbed: &mut Testbed<'_>, nodes: &[usize], batches: usize, planned: &Planned) {
+    let meta = testbed.meta();
+    let gid = meta.groups.iter().copied().choose(&mut testbed.rng).unwrap_or(GroupId::META);
+    let metrics = |n: usize| Some(testbed.node(n).replica(gid)?.handle.metrics());
+    let leader = nodes.iter().copied().find(|n| metrics(*n).is_some_and(|it| it.state.is_leader()));
+
+    let mut followers = Vec::from_iter(nodes.iter().copied().filter(|n| Some(*n) != leader));
+    followers.sort_by_key(|n| Reverse(metrics(*n).and_then(|it| it.last_log_index)));
+    let forgetful = minority_of(testbed, followers);
+
+    for &n in nodes {
+        testbed.crash(n, if Some(n) == leader { planned.end } else { planned.begin + DOWN });
+        let seed = testbed.rng.random();
+        testbed.node(n).lose_power(seed);
+    }
+    for n in forgetful {
+        testbed.has_dropped_writes |= testbed.node(n).disk.drop_batches(batches);
+    }
+}
+
 fn end_all(testbed: &mut Testbed<'_>, over: Vec<Planned>) {
     for planned in over {
         let installed = end(testbed, &planned.fault);
@@ -114,6 +142,7 @@ fn end(testbed: &mut Testbed<'_>, fault: &Fault) -> bool {
     match fault {
         // Crashed nodes restart at their scheduled time.
         Fault::Kill(_) | Fault::PowerLoss(_) | Fault::Damage(..) => {}
+        Fault::LostWrites(..) => return testbed.has_dropped_writes,
         Fault::Stop(n) => {
             let now = testbed.sim.elapsed();
             testbed.crash(*n, now);

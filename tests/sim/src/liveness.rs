@@ -130,6 +130,13 @@ fn choose_minority(testbed: &mut Testbed<'_>) -> Vec<usize> {
         candidates.sort_by_key(|n| !is_leader_for(testbed, *n, *n));
     }
 
+    let mut chosen = minority_of(testbed, candidates);
+    chosen.truncate(testbed.rng.random_range(1..=2));
+    chosen
+}
+
+/// Returns as many of the `candidates`, in their order, as leave every group a majority.
+pub fn minority_of(testbed: &Testbed<'_>, candidates: Vec<usize>) -> Vec<usize> {
     let meta = testbed.meta();
     let mut chosen = Vec::new();
     for n in candidates {
@@ -140,7 +147,6 @@ fn choose_minority(testbed: &mut Testbed<'_>) -> Vec<usize> {
             chosen.pop();
         }
     }
-    chosen.truncate(testbed.rng.random_range(1..=2));
     chosen
 }
 

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use oracle::{Limits, Tally, check_history};
+use oracle::{Kind, Limits, Tally, Verdict, check_history};
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::fmt::time::FormatTime;
 
@@ -75,7 +75,11 @@ impl One {
         let per_second = ticks * 1000 / took.as_millis().max(1);
         let trace = trace::digest(&result.trace);
         let broken = result.violations.len();
-        let is_clean = result.violations.is_empty() && verdict.is_clean();
+        let is_excused = result.reports_loss && follows_from_a_loss(&verdict);
+        if is_excused {
+            println!("excused: health says that acknowledged writes may be lost");
+        }
+        let is_clean = result.violations.is_empty() && (verdict.is_clean() || is_excused);
         if let Some(Scenario { name, .. }) = self.scenario
             && !is_clean
         {
@@ -90,6 +94,13 @@ impl One {
         );
         is_clean
     }
+}
+
+/// Whether lost writes can explain all findings. Replicas must end equal even then.
+fn follows_from_a_loss(verdict: &Verdict) -> bool {
+    verdict.shown.iter().all(|finding| {
+        finding.kind != Kind::Unexplained && !["convergence", "coverage"].contains(&finding.checker)
+    })
 }
 
 /// Timestamps the nodes' logs with simulated time.

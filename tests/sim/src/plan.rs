@@ -30,8 +30,8 @@ const ZONED_SEED_STEP: u64 = 11;
 const ZONED_REMAINDERS: [u64; 3] = [1, 4, 8];
 /// Bounds are tiny if the seed divided by this leaves an even number.
 const TINY_SEED_STEP: u64 = 13;
-/// Seeds up to this have no distant nodes, coordination workload, zones or tiny bounds: they need
-/// many requests to catch the injected bugs.
+/// Seeds up to this have no distant nodes, coordination workload, zones, lost writes or tiny
+/// bounds: they need many requests to catch the injected bugs.
 const NEAR_UP_TO: u64 = 16;
 /// One tick of simulated time.
 pub const TICK: Duration = Duration::from_millis(1);
@@ -155,16 +155,27 @@ impl Plan {
             // A stream of its own, so that these choices and the others do not affect each other.
             plan.add_zones(&mut SmallRng::seed_from_u64(seed ^ 0x20e5));
         }
+        // A wiped or lost node would be a second fault in a group of three.
+        let keeps_nodes = !is_zoned && !seed.is_multiple_of(CHANGING_SEED_STEP);
+        if seed > NEAR_UP_TO && keeps_nodes && run > BOOTSTRAP_TIME {
+            let mut rng = SmallRng::seed_from_u64(seed ^ 0x1057);
+            faults::add_lost_writes(&mut rng, NODES, BOOTSTRAP_TIME..run, &mut plan.faults);
+        }
         if plan.coordinates {
-            // Shards need a group to move to. Fewer clients make up for the workload's CPU time.
-            plan.settings.groups = plan.settings.groups.max(2);
-            (plan.clients, plan.ops_min) = (2, plan.ops_min / 2);
-            if seed.is_multiple_of(2) {
-                plan.keep_most_clocks_right();
-            }
+            plan.adapt_to_coordination();
         }
         faults::worsen_disks(&mut rng, plan.settings.groups, &mut plan.faults);
         plan
+    }
+
+    fn adapt_to_coordination(&mut self) {
+        // Shards need a group to move to. Fewer clients make up for the workload's CPU time.
+        self.settings.groups = self.settings.groups.max(2);
+        self.clients = 2;
+        self.ops_min /= 2;
+        if self.seed.is_multiple_of(2) {
+            self.keep_most_clocks_right();
+        }
     }
 
     /// Leaves a wrong clock to one node only, so that the times of TTLs can be checked.

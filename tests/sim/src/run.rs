@@ -39,6 +39,8 @@ pub struct RunResult {
     pub history: History,
     /// The invariant violations, found during the run and at its end.
     pub violations: Vec<String>,
+    /// Whether health says in the end that acknowledged writes may be lost.
+    pub reports_loss: bool,
     /// The exact event trace.
     pub trace: Vec<String>,
     /// Simulated time in all.
@@ -205,5 +207,6 @@ pub fn into_result(mut testbed: Testbed<'_>) -> RunResult {
     let mut history = History::new(header);
     violations.append(&mut testbed.stage.recorder.move_into(&mut history));
     let trace = testbed.stage.trace.take();
-    RunResult { history, violations, trace, simulated: testbed.sim.elapsed() }
+    let reports_loss = testbed.reports_loss();
+    RunResult { history, violations, reports_loss, trace, simulated: testbed.sim.elapsed() }
 }

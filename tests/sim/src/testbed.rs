@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::health::{self, EndpointResponse, Report};
 use oracle::{Exit, Line};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -24,6 +25,9 @@ pub const DOWN: Duration = Duration::from_millis(500);
 
 /// How often node status is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How health reports that a leader has contradicted a committed entry.
+const LOSS_PROBLEM: &str = "acknowledged writes may be lost";
 
 /// Longer than any run. Runs detect stalls with their own timeouts.
 const SIMULATION_MAX: Duration = Duration::from_secs(86_400);
@@ -46,6 +50,8 @@ pub struct Testbed<'a> {
     pub ended: bool,
     /// The source of random choices during the run.
     pub rng: SmallRng,
+    /// Whether a disk has dropped synced writes.
+    pub has_dropped_writes: bool,
     watch: Watch,
     /// The nodes that are down, and when they come back.
     down: BTreeMap<usize, Duration>,
@@ -108,6 +114,7 @@ impl<'a> Testbed<'a> {
             violations: Vec::new(),
             ended: false,
             rng,
+            has_dropped_writes: false,
             watch: Watch::default(),
             down: BTreeMap::new(),
             absent: (plan.initial_members..plan.syncs.len()).collect(),
@@ -232,6 +239,23 @@ impl<'a> Testbed<'a> {
         views.max_by_key(|meta| (meta.config, meta.topology.version)).unwrap_or_default()
     }
 
+    /// Merges the statuses of the running nodes, as `/v1/health` does.
+    pub fn health(&self) -> Report {
+        let responses = self.nodes.iter().filter_map(|node| {
+            Some(EndpointResponse {
+                endpoint: node.name.clone(),
+                status: Ok(node.status()?),
+                diagnostics: node.diagnostics()?,
+            })
+        });
+        Report::from_responses(responses.collect())
+    }
+
+    /// Whether health says that acknowledged writes may be lost.
+    pub fn reports_loss(&self) -> bool {
+        health::problems(&self.health()).iter().any(|problem| problem.what.contains(LOSS_PROBLEM))
+    }
+
     /// Whether expensive checks should run in this tick.
     pub fn is_time_to_poll(&self) -> bool {
         self.sim.elapsed().as_millis().is_multiple_of(POLL_INTERVAL.as_millis())
@@ -247,6 +271,11 @@ impl<'a> Testbed<'a> {
     /// Takes all violations, including those of the per-tick checks.
     pub fn take_violations(&mut self) -> Vec<String> {
         let mut violations = self.watch.violations().to_vec();
+        if !self.reports_loss() {
+            violations.extend_from_slice(self.watch.contradictions());
+        } else if !self.has_dropped_writes {
+            violations.push(format!("no disk dropped a write, but health says: {LOSS_PROBLEM}"));
+        }
         violations.append(&mut self.violations);
         violations
     }

@@ -3,7 +3,7 @@
 //! * The leaders that a node follows increase by term and node id. openraft allows several leaders
 //!   in a term, the one with the greatest id last.
 //! * The entry that is committed or applied at an index is the same on every node, and across
-//!   restarts.
+//!   restarts. Only a loss that health reports excuses a contradiction.
 //! * The committed and applied indexes of a running node never decrease.
 //! * Nothing is applied that is not committed.
 //! * A group stops only when its node does.
@@ -28,6 +28,7 @@ pub struct Watch {
     /// Who has led, and in which term.
     reigns: BTreeSet<(GroupId, u64, NodeId)>,
     violations: Vec<String>,
+    contradictions: Vec<String>,
 }
 
 /// The state of one replica at the last check.
@@ -73,7 +74,12 @@ impl Watch {
         self.replicas.retain(|(name, _), _| name != node);
     }
 
-    /// The violations found so far.
+    /// The indexes at which two different entries were committed.
+    pub fn contradictions(&self) -> &[String] {
+        &self.contradictions
+    }
+
+    /// The other violations found so far.
     pub fn violations(&self) -> &[String] {
         &self.violations
     }
@@ -131,9 +137,8 @@ impl Watch {
 
     fn is_agreed(&mut self, node: &str, group: GroupId, index: u64, id: String) {
         let before = self.entries.entry((group, index)).or_insert_with(|| id.clone());
-        if *before != id {
-            let what = format!("group {group} has {before}, and {id} on {node}");
-            self.report(what);
+        if *before != id && self.contradictions.len() < VIOLATIONS_MAX {
+            self.contradictions.push(format!("group {group} has {before}, and {id} on {node}"));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure};
 
 /// Elections after unclean stops.
-pub const ALL: [Scenario; 8] = [
+pub const ALL: [Scenario; 9] = [
     Scenario::new("lost_writes_full_restart", 3, full_restart)
         .about("After a full restart, the only node that still has a write is elected promptly"),
     Scenario::new("lost_writes_late_holder", 3, late_holder)
@@ -22,6 +22,8 @@ pub const ALL: [Scenario; 8] = [
         .about("A node that lost a write does not elect a lagging node that never stopped"),
     Scenario::new("lost_writes_then_a_clean_stop", 3, then_a_clean_stop)
         .about("A clean stop before the first election does not end the wait for other logs"),
+    Scenario::new("lost_writes_beyond_the_wait", 3, beyond_the_wait)
+        .about("Health reports the loss if the only node that has a write returns too late"),
     Scenario::new("crash_with_a_silent_voter", 3, silent_voter)
         .about("A majority waits 5 s for a silent voter after a crash, and not after a clean stop"),
     Scenario::new("crash_with_a_passive_voter", 3, passive_voter).about(
@@ -58,6 +60,10 @@ fn lose_a_write(scene: &mut Scene<'_, '_>) -> Checked<Roles> {
     let index = scene.last_index(holder) + 1;
     let write = scene.submit(holder);
     scene.all_done(&[write], COMMIT_MAX)?;
+    // The leader's next batch records that the write is committed.
+    let next = scene.submit(holder);
+    scene.all_done(&[next], COMMIT_MAX)?;
+
     scene.crash(holder);
     for node in &forgetful {
         scene.crash(*node);
@@ -65,6 +71,7 @@ fn lose_a_write(scene: &mut Scene<'_, '_>) -> Checked<Roles> {
         ensure(is_lost, || format!("node {node} cannot lose entry {index}"))?;
     }
 
+    scene.testbed.has_dropped_writes = true;
     scene.heal();
     Ok(Roles { holder, forgetful, lagging })
 }
@@ -137,6 +144,17 @@ fn then_a_clean_stop(scene: &mut Scene<'_, '_>) -> Checked {
     stop(scene)?;
     start(scene, &scene.all_but(&[holder]))?;
     await_holder(scene, holder)
+}
+
+fn beyond_the_wait(scene: &mut Scene<'_, '_>) -> Checked {
+    let Roles { holder, forgetful, .. } = lose_a_write(scene)?;
+    start(scene, &forgetful)?;
+    scene.agree_all()?;
+
+    scene.start(holder);
+    scene.poll(|testbed| {
+        if testbed.reports_loss() { Ok(()) } else { Err("health reports the loss".to_owned()) }
+    })
 }
 
 fn silent_voter(scene: &mut Scene<'_, '_>) -> Checked {

@@ -1,11 +1,10 @@
 //! Crashes whole zones, and checks what the cluster's health says about them.
 
-use api::health::{self, EndpointResponse, Report};
+use api::health;
 
 use crate::quiescence::same;
 use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene};
-use crate::testbed::Testbed;
 
 impl Scene<'_, '_> {
     /// Returns the nodes of a zone, whether they are up or down.
@@ -33,7 +32,7 @@ impl Scene<'_, '_> {
     /// of no other.
     pub fn can_lose(&mut self, zones: &[&str]) -> Checked {
         self.poll(|testbed| {
-            let report = report(testbed);
+            let report = testbed.health();
             let expendable = report.zones.iter().filter(|zone| zone.survives_loss);
             let names = Vec::from_iter(expendable.map(|zone| zone.name.as_str()));
             same("zones that may be lost", names.as_slice(), zones)
@@ -43,23 +42,11 @@ impl Scene<'_, '_> {
     /// Waits until health has one problem about zones for each of these texts, and no other.
     pub fn has_zone_problems(&mut self, texts: &[&str]) -> Checked {
         self.poll(|testbed| {
-            let mut problems = health::problems(&report(testbed));
+            let mut problems = health::problems(&testbed.health());
             problems.retain(|problem| problem.what.contains("zone"));
             let matches = problems.len() == texts.len()
                 && problems.iter().zip(texts).all(|(problem, text)| problem.what.contains(text));
             matches.then_some(()).ok_or(format!("health reports {problems:?}, not {texts:?}"))
         })
     }
-}
-
-/// Merges the statuses of the running nodes, as `/v1/health` does.
-fn report(testbed: &Testbed<'_>) -> Report {
-    let responses = testbed.nodes.iter().filter_map(|node| {
-        Some(EndpointResponse {
-            endpoint: node.name.clone(),
-            status: Ok(node.status()?),
-            diagnostics: node.diagnostics()?,
-        })
-    });
-    Report::from_responses(responses.collect())
 }
