@@ -24,7 +24,7 @@ use disk::Fault;
 use state::MetaView;
 
 use self::opening::OpenError;
-use crate::campaign::{failover, idle, transfer};
+use crate::campaign::{failover, idle, survey, transfer};
 use crate::group::view::{Cluster, View};
 use crate::identity::Adopted;
 use crate::membership::{bootstrap, gossip};
@@ -181,6 +181,9 @@ impl Node {
         self.spawn_each(cluster, View::open_groups, move |_, cluster, group| {
             let adopted = adopted.clone();
             async move { first_membership::campaign(&group, &cluster, &adopted).await }
+        });
+        self.spawn_each(cluster, View::open_groups, |_, cluster, group| {
+            survey::run(cluster, group)
         });
 
         let peers = |view: &View| view.peers.values().cloned().collect();

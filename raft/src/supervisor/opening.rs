@@ -208,6 +208,7 @@ impl Node {
         self.released(wal, gid).await;
         let disk = &self.world.disk;
         let flushed = wal.flushed(gid);
+        let may_lack_writes = wal.was_unclean() && gid <= later.0;
         let wal = wal.clone();
         let mut log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
         let watermark = Arc::new(Watermark { flushed, log: log.reader() });
@@ -247,6 +248,9 @@ impl Node {
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
         let group =
             Group::new(network, Handle(raft), store, Arc::clone(&self.clock), Proposer::new);
+        if may_lack_writes {
+            group.survey.begin(cluster.me, self.options.timers);
+        }
         cluster.update(|view| {
             view.groups.insert(gid, Arc::clone(&group));
         });
@@ -383,6 +387,10 @@ impl Opened {
         let view = self.cluster.view();
         let are_clean = futures::future::join_all(view.groups.values().map(close)).await;
         let gids = view.groups.keys().copied().collect();
+        // The next start must take up the surveys that have not ended (C7).
+        if view.groups.is_empty() || view.groups.values().any(|group| group.survey.is_running()) {
+            self.wal.keep_unclean();
+        }
         drop(view);
 
         let wal = self.wal.clone();
