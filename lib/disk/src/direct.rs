@@ -10,8 +10,8 @@ use std::path::Path;
 
 use platform::page_cache::DIRECT_FLAG;
 
-/// The alignment of the buffer in memory, which satisfies every device.
-const ALIGNMENT: usize = 4096;
+/// The alignment for direct I/O, which satisfies every common device.
+pub(crate) const ALIGNMENT: usize = 4096;
 
 /// An existing file, open for writing.
 #[derive(Debug)]

@@ -3,15 +3,16 @@
 mod replacement;
 
 use std::fs;
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use heed::{CompactionOption, Env, EnvFlags, EnvOpenOptions, WithoutTls};
+use nix::libc::EFAULT;
 
 use crate::fault::{Fault, OrFault};
-use crate::pages::{self, Summary};
-use crate::preload;
+use crate::pages::{self, Summary, Sweep};
+use crate::{file, preload, read};
 
 pub use replacement::Replacement;
 
@@ -104,12 +105,17 @@ impl Environment {
         if options.sync != Sync::ReadOnly {
             let data = path.join(DATA_FILE);
             let _whole_or_new = preload::during(&data, || pages::check(&data))?;
+            // LMDB maps its lock file too, and initializes a new one.
+            let lock = path.join(LOCK_FILE);
+            if find_bad_sector(&lock, u64::MAX).is_some() {
+                file::remove_if_present(&lock)?;
+            }
             return Self::open_checked(path, options);
         }
         // LMDB must not map a file that is not a valid data file.
         pages::check_start(&path.join(DATA_FILE))?;
         let environment = Self::open_checked(path, options)?;
-        environment.check_pages()?;
+        environment.check_cached_pages()?;
         Ok(environment)
     }
 
@@ -118,7 +124,13 @@ impl Environment {
     /// The environment is never opened with `WRITEMAP`, so that a stray write to memory cannot
     /// reach the file.
     pub fn open_checked(path: &Path, options: &Options) -> Result<Self, Fault> {
-        let map_bytes = options.map_bytes_over(&path.join(DATA_FILE))?;
+        // LMDB would report a bad sector in the meta pages like a failed write.
+        let data = path.join(DATA_FILE);
+        if let Some(damage) = find_bad_sector(&data, 2 * platform::machine::page_bytes() as u64) {
+            return Err(damage);
+        }
+
+        let map_bytes = options.map_bytes_over(&data)?;
         let mut open = EnvOpenOptions::new().read_txn_without_tls();
         open.map_size(map_bytes).max_dbs(options.databases).max_readers(options.readers);
         let flags = match options.sync {
@@ -177,8 +189,13 @@ impl Environment {
     /// Writes a compacted copy of the last commit to `to`, which may be a pipe. Like any read
     /// transaction, the copy keeps freed pages from being reused until it ends.
     pub fn copy_to(&self, to: &mut fs::File) -> Result<(), Fault> {
-        let copied = self.heed.copy_to_file(to, CompactionOption::Enabled);
-        copied.or_fault("copy environment", &self.path)
+        match self.heed.copy_to_file(to, CompactionOption::Enabled) {
+            // LMDB writes long values straight from the map, so the kernel reads their pages.
+            Err(heed::Error::Io(error)) if error.raw_os_error() == Some(EFAULT) => {
+                Err(Fault::corrupt("copy environment", &self.path, "a page is unreadable"))
+            }
+            copied => copied.or_fault("copy environment", &self.path),
+        }
     }
 
     /// Loads the file into the page cache, unless it exceeds the available memory. A full
@@ -189,13 +206,28 @@ impl Environment {
         if usage.used_bytes < usage.file_bytes / 10 {
             return Ok(());
         }
-        let path = self.path.join(DATA_FILE);
-        preload::load(&path, || true).or_fault("read data file", &path)
+        // A bad sector may be in a free page.
+        let _only_saves_time = preload::load(&self.path.join(DATA_FILE), || true);
+        Ok(())
     }
 
-    /// Checks the pages of the last commit, concurrently with writers. Like any read transaction,
-    /// the check keeps freed pages from being reused until it ends.
+    /// Checks the pages of the last commit, and that the device has them, concurrently with
+    /// writers. Like any read transaction, the check keeps freed pages from being reused meanwhile.
     pub fn check_pages(&self) -> Result<Summary, Fault> {
+        self.check_swept_pages(&Sweep::whole(&self.path.join(DATA_FILE))?)
+    }
+
+    /// Like [`Self::check_pages`], for a caller that has swept the data file at its own pace.
+    pub fn check_swept_pages(&self, sweep: &Sweep) -> Result<Summary, Fault> {
+        self.check_pinned(Some(sweep))
+    }
+
+    /// Like [`Self::check_pages`], but trusts the page cache.
+    pub fn check_cached_pages(&self) -> Result<Summary, Fault> {
+        self.check_pinned(None)
+    }
+
+    fn check_pinned(&self, sweep: Option<&Sweep>) -> Result<Summary, Fault> {
         let begin = || {
             let txn = self.heed.read_txn().or_fault("begin read", &self.path)?;
             let number = txn.id() as u64;
@@ -203,7 +235,7 @@ impl Environment {
         };
         // The path may name a replacement by now.
         let file = self.heed.try_clone_inner_file().or_fault("open data file", &self.path)?;
-        pages::check_pinned(&file, &self.path.join(DATA_FILE), begin)
+        pages::check_pinned(&file, &self.path.join(DATA_FILE), sweep, begin)
     }
 
     /// Returns the size of the pages that hold data, excluding free pages.
@@ -228,6 +260,12 @@ impl Environment {
     pub fn close(self, timeout: Duration) -> bool {
         self.heed.prepare_for_closing().wait_timeout(timeout)
     }
+}
+
+/// Reads the first `bytes` of a file, and returns the fault if they have a bad sector.
+fn find_bad_sector(path: &Path, bytes: u64) -> Option<Fault> {
+    let read = || io::copy(&mut fs::File::open(path)?.take(bytes), &mut io::sink());
+    read::with_retry(read).or_fault("read file", path).err().filter(Fault::is_corruption)
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use heed::MdbError;
 use nix::libc::EIO;
 
+use crate::read;
+
 /// A file system keeps a few blocks back, so it fails writes with about this much still free.
 const FULL_BELOW_BYTES: u64 = 4 << 20;
 
@@ -25,6 +27,15 @@ pub struct Fault {
     pub cause: Cause,
     /// What the operator can do, as the end of the message.
     advice: Option<Box<str>>,
+    kind: Kind,
+}
+
+/// What a [`Fault`] says besides its cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Plain,
+    Echo,
+    Mismatch,
 }
 
 /// The underlying error of a [`Fault`].
@@ -42,9 +53,20 @@ pub enum Cause {
 }
 
 impl Fault {
-    /// Creates a fault from an I/O error.
+    fn new(operation: &'static str, path: impl Into<PathBuf>, cause: Cause) -> Self {
+        Self { operation, path: path.into(), cause, advice: None, kind: Kind::Plain }
+    }
+
+    /// Creates a fault from an I/O error. An error that only carries a fault through a reader or a
+    /// writer becomes that fault again, which still decides how the process ends.
     pub fn io(operation: &'static str, path: impl Into<PathBuf>, error: io::Error) -> Self {
-        Self { operation, path: path.into(), cause: Cause::Io(error), advice: None }
+        match error.downcast::<Self>() {
+            Ok(carried) => carried,
+            Err(error) if read::is_unreadable(&error) => {
+                Self::corrupt(operation, path, error.to_string())
+            }
+            Err(error) => Self::new(operation, path, Cause::Io(error)),
+        }
     }
 
     /// Creates a fault from an LMDB error.
@@ -59,7 +81,7 @@ impl Fault {
             heed::Error::Decoding(what) => Cause::Corrupt(what.to_string()),
             error => Cause::Lmdb(error),
         };
-        Self { operation, path, cause, advice: None }
+        Self::new(operation, path, cause)
     }
 
     /// Creates a fault for a bug or a misuse, such as a panic. The data may be intact.
@@ -77,7 +99,20 @@ impl Fault {
         path: impl Into<PathBuf>,
         what: impl Into<String>,
     ) -> Self {
-        Self { operation, path: path.into(), cause: Cause::Corrupt(what.into()), advice: None }
+        Self::new(operation, path, Cause::Corrupt(what.into()))
+    }
+
+    /// Creates the error of a call to a store that was closed, or stopped by an earlier fault.
+    pub fn echo(
+        operation: &'static str,
+        path: impl Into<PathBuf>,
+        what: impl Into<String>,
+    ) -> Self {
+        Self { kind: Kind::Echo, ..Self::internal(operation, path, what) }
+    }
+
+    pub(crate) fn mismatch(operation: &'static str, path: &Path, what: String) -> Self {
+        Self { kind: Kind::Mismatch, ..Self::corrupt(operation, path, what) }
     }
 
     /// Appends advice for the operator if this fault is corruption. Other faults are unchanged.
@@ -94,6 +129,17 @@ impl Fault {
         format!("cannot {} in {}: {}", self.operation, self.path.display(), self.cause)
     }
 
+    /// Whether this is an [`echo`](Self::echo), which says nothing new about the disk.
+    pub fn is_echo(&self) -> bool {
+        self.kind == Kind::Echo
+    }
+
+    /// Whether the device lacks bytes of a data file that has passed its page check in the page
+    /// cache. This counts as corruption.
+    pub fn is_mismatch(&self) -> bool {
+        self.kind == Kind::Mismatch
+    }
+
     /// Whether the disk is full.
     pub fn is_disk_full(&self) -> bool {
         matches!(&self.cause, Cause::Io(error) if error.kind() == io::ErrorKind::StorageFull)
@@ -105,7 +151,7 @@ impl Fault {
             || matches!(self.cause, Cause::Lmdb(heed::Error::Mdb(MdbError::MapFull)))
     }
 
-    /// Whether the fault was caused by corrupt data.
+    /// Whether the fault was caused by corrupt or unreadable data.
     pub fn is_corruption(&self) -> bool {
         match &self.cause {
             Cause::Corrupt(_) => true,
@@ -145,5 +191,21 @@ impl<T> OrFault<T> for io::Result<T> {
 impl<T> OrFault<T> for Result<T, heed::Error> {
     fn or_fault(self, operation: &'static str, path: &Path) -> Result<T, Fault> {
         self.map_err(|error| Fault::lmdb(operation, path, error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_keeps_its_meaning_when_an_io_error_carries_it() {
+        let carried = |fault: Fault| Fault::io("pack snapshot", "other", fault.into());
+        let full = Fault::io("copy", "state", io::ErrorKind::StorageFull.into());
+
+        assert!(carried(full).is_disk_full());
+        assert!(carried(Fault::corrupt("copy", "state", "a bad page")).is_corruption());
+        assert!(carried(Fault::echo("use state", "state", "closed")).is_echo());
+        assert!(!carried(Fault::internal("copy", "state", "a bug")).is_echo());
     }
 }

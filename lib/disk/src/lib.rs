@@ -1,10 +1,12 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
 //! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file, and
-//!   system calls in [`ReadAhead`] and [`descriptors`] are the only `unsafe` code in this crate.
+//!   system calls in [`ReadAhead`], [`bus_error`] and [`descriptors`] are the only `unsafe` code in
+//!   this crate.
 //! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
 //!   the process.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.
+//! * [`device`] reads past the page cache, and [`bus_error`] reports a bad sector under a map.
 //! * [`ReadAhead`] loads the pages that a long scan is about to read.
 //! * [`sealed`] reads and writes small files with a checksum.
 //! * [`scratch`] moves derived data from the heap to the page cache.
@@ -19,11 +21,13 @@
 //!
 //! A sector of 512 bytes is written atomically. Synced data survives a power loss, and a new or
 //! renamed file does once its directory is synced. Unsynced writes may be lost in any order, and
-//! stored bits may flip, so everything is checked when it is read.
+//! stored sectors may change or become unreadable, so everything is checked when it is read.
 
 pub mod blocking;
 pub mod bulk;
+pub mod bus_error;
 pub mod descriptors;
+pub mod device;
 pub mod direct;
 pub mod environment;
 pub mod fault;
@@ -33,6 +37,7 @@ pub mod machine;
 pub mod pages;
 mod prefetch;
 mod preload;
+mod read;
 mod read_ahead;
 pub mod scratch;
 pub mod sealed;

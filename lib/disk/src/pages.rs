@@ -7,10 +7,12 @@
 //!
 //! * [`check`] checks a file that has no writer.
 //! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
+//! * With a [`Sweep`], a check also compares the page cache with the device.
 //! * [`CompactCopy`] reads a compacted copy while LMDB writes it.
 //!
 //! Bytes that LMDB never reads are not checked: unused space within a page, free pages, and the
-//! field that LMDB leaves unset in page headers.
+//! field that LMDB leaves unset in page headers. All other bytes are read, so that a bad sector is
+//! found here and not under the map.
 //!
 //! # Invariants
 //!
@@ -25,6 +27,7 @@
 //! A check needs one bit of memory per page of the file, and one page per level of a tree.
 
 mod census;
+mod comparison;
 mod copy;
 mod damage;
 mod field;
@@ -32,6 +35,7 @@ mod free;
 mod meta;
 mod page;
 mod source;
+mod sweep;
 mod tree;
 
 use std::fs::File;
@@ -41,11 +45,13 @@ use std::time::Duration;
 
 use crate::fault::{Fault, OrFault};
 use census::Census;
+use comparison::Comparison;
 pub use copy::CompactCopy;
 use damage::Damage;
 use free::FreeList;
 use meta::{Meta, Metas};
 use source::Source;
+pub use sweep::Sweep;
 use tree::Leaves;
 
 const OPERATION: &str = "check data file";
@@ -70,6 +76,15 @@ pub struct Summary {
 /// Checks the file at `path`, which must have no writer. Returns `None` if the file is missing,
 /// or is empty, which is how LMDB first creates it.
 pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
+    check_without_writer(path, None)
+}
+
+/// Checks the file at `path`, which must have no writer, and compares it with the device.
+pub fn check_with_device(path: &Path) -> Result<(), Fault> {
+    check_without_writer(path, Some(&Sweep::whole(path)?)).map(drop)
+}
+
+fn check_without_writer(path: &Path, sweep: Option<&Sweep>) -> Result<Option<Summary>, Fault> {
     let file = match File::open(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         opened => opened.or_fault("open data file", path)?,
@@ -77,12 +92,34 @@ pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
     if file.metadata().or_fault("stat data file", path)?.len() == 0 {
         return Ok(None);
     }
-    let checked = Metas::read(&file).and_then(|metas| {
+
+    let checked = compared(&file, path, sweep, |comparison| {
+        let metas = Metas::read(&file)?;
         let (newest, older) = metas.in_order()?;
-        let checked = check_trees(&file, newest, &mut FreeList::new(newest, older))?;
+        let checked = check_trees(&file, newest, &mut FreeList::new(newest, older), comparison)?;
         checked.succession.map(|()| checked.summary)
     });
-    checked.map(Some).map_err(|damage| damage.into_fault(OPERATION, path))
+    checked.map(Some)
+}
+
+/// Runs `check`, and compares what it reads with the device if there is a `sweep`.
+fn compared(
+    file: &File,
+    path: &Path,
+    sweep: Option<&Sweep>,
+    check: impl FnOnce(Option<&Comparison<'_>>) -> Result<Summary, Damage>,
+) -> Result<Summary, Fault> {
+    let comparison = match sweep {
+        Some(sweep) => Comparison::begin(file, path, sweep).or_fault("open data file", path)?,
+        None => None,
+    };
+
+    let into_fault = |damage: Damage| damage.into_fault(OPERATION, path);
+    let summary = check(comparison.as_ref()).map_err(into_fault)?;
+    if let Some(comparison) = comparison {
+        comparison.finish(file).map_err(into_fault)?;
+    }
+    Ok(summary)
 }
 
 /// Returns where the free pages of a file without a writer start. A power loss may garble them.
@@ -92,7 +129,7 @@ pub fn free_offsets(path: &Path) -> Result<Vec<u64>, Fault> {
         let (newest, older) = metas.in_order()?;
         let mut free = FreeList::new(newest, older);
         free.pages = Some(Vec::new());
-        check_trees(&file, newest, &mut free)?;
+        check_trees(&file, newest, &mut free, None)?;
         Ok(free.pages.into_iter().flatten().map(|page| page * newest.page_bytes as u64).collect())
     });
     listed.map_err(|damage| damage.into_fault(OPERATION, path))
@@ -120,6 +157,7 @@ pub fn check_start(path: &Path) -> Result<(), Fault> {
 pub fn check_pinned<T>(
     file: &File,
     path: &Path,
+    sweep: Option<&Sweep>,
     begin: impl Fn() -> Result<(T, u64), Fault>,
 ) -> Result<Summary, Fault> {
     let mut tries = 1;
@@ -127,10 +165,12 @@ pub fn check_pinned<T>(
         let (_pinned, transaction) = begin()?;
         match read_stable_metas(file, transaction) {
             Ok(metas) => {
-                let checked = check_transaction(file, &metas, transaction);
-                return checked.map_err(|damage| damage.into_fault(OPERATION, path));
+                return compared(file, path, sweep, |comparison| {
+                    check_transaction(file, &metas, transaction, comparison)
+                });
             }
-            Err(_moved) if tries < META_TRIES => tries += 1,
+            // A writer may have been changing the pages.
+            Err(Damage::Page { .. } | Damage::File(_)) if tries < META_TRIES => tries += 1,
             Err(damage) => return Err(damage.into_fault(OPERATION, path)),
         }
         thread::sleep(META_PAUSE);
@@ -147,9 +187,14 @@ fn read_stable_metas(file: &File, transaction: u64) -> Result<Metas, Damage> {
     Ok(metas)
 }
 
-fn check_transaction(file: &File, metas: &Metas, transaction: u64) -> Result<Summary, Damage> {
+fn check_transaction(
+    file: &File,
+    metas: &Metas,
+    transaction: u64,
+    comparison: Option<&Comparison<'_>>,
+) -> Result<Summary, Damage> {
     let (own, other) = metas.for_transaction(transaction)?;
-    let checked = check_trees(file, own, &mut FreeList::new(own, other))?;
+    let checked = check_trees(file, own, &mut FreeList::new(own, other), comparison)?;
     // B4 can only be checked if no writer has changed the other meta page in the meantime.
     if Metas::read(file).is_ok_and(|again| again == *metas) {
         checked.succession?;
@@ -164,8 +209,13 @@ struct Checked {
     succession: Result<(), Damage>,
 }
 
-fn check_trees(file: &File, newest: &Meta, free: &mut FreeList) -> Result<Checked, Damage> {
-    let source = Source::new(file, newest.page_bytes)?;
+fn check_trees(
+    file: &File,
+    newest: &Meta,
+    free: &mut FreeList,
+    comparison: Option<&Comparison<'_>>,
+) -> Result<Checked, Damage> {
+    let source = Source::new(file, newest.page_bytes, comparison)?;
     let mut census = Census::new(source.pages(), newest.last_page)?;
     tree::walk(&source, &mut census, &newest.free, Leaves::Free(free))?;
     let mut tables = Vec::new();

@@ -1,6 +1,7 @@
 //! Bypasses and steers Linux's page cache. On macOS, the kernel decides alone.
 //!
-//! These calls only affect speed: durability always comes from a sync.
+//! Durability always comes from a sync. But without these calls, a check reads what is cached,
+//! and not the device. `F_NOCACHE` of macOS would not help: it still returns cached pages.
 
 pub use system::{DIRECT_FLAG, evict};
 

@@ -19,6 +19,8 @@ pub(super) enum Damage {
     },
     /// The pages are inconsistent with each other.
     File(String),
+    /// The pages in the page cache are intact, but the device does not have them.
+    Mismatch(String),
 }
 
 impl Damage {
@@ -29,6 +31,7 @@ impl Damage {
                 Fault::corrupt(operation, path, format!("page {number}: {what}"))
             }
             Self::File(what) => Fault::corrupt(operation, path, what),
+            Self::Mismatch(what) => Fault::mismatch(operation, path, what),
         }
     }
 }

@@ -4,12 +4,12 @@
 //! The free list confirms this: the newest transaction must have freed the previous one's root.
 
 use std::fs::File;
-use std::io::Read;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read};
 
 use super::damage::{Damage, expect};
 use super::field::{u16_at, u32_at, u64_at};
 use super::source::HEADER_BYTES;
+use crate::read;
 
 const FLAG: u16 = 0x08;
 const MAGIC: u32 = 0xBEEF_C0DE;
@@ -103,8 +103,6 @@ impl Meta {
 
         let address = u64_at(page, 24);
         expect(address == 0, number, || format!("unexpected map address {address:#x}"))?;
-        let unused = page.get(META_BYTES..).unwrap_or_default();
-        expect(unused.iter().all(|byte| *byte == 0), number, || "nonzero padding".to_owned())?;
 
         let tree = |at: usize| Tree::read(page.get(at..).unwrap_or_default(), number);
         Ok(Self {
@@ -145,12 +143,19 @@ pub(super) struct Metas([Meta; 2]);
 
 impl Metas {
     pub(super) fn read(file: &File) -> Result<Self, Damage> {
+        Self::read_with(|into, offset| read::exact_at(file, into, offset))
+    }
+
+    /// Reads the pages with a function that fills a buffer from an offset of the file.
+    pub(super) fn read_with(
+        read_at: impl Fn(&mut [u8], u64) -> io::Result<()>,
+    ) -> Result<Self, Damage> {
         let mut start = [0; META_BYTES];
-        file.read_exact_at(&mut start, 0).map_err(short)?;
+        read_at(&mut start, 0).map_err(short)?;
         let page_bytes = page_bytes(&start)?;
         let mut page = vec![0; page_bytes];
         let mut read = |number: u64| {
-            file.read_exact_at(&mut page, number * page_bytes as u64).map_err(short)?;
+            read_at(&mut page, number * page_bytes as u64).map_err(short)?;
             let stored = page_size(&page);
             expect(stored == Some(page_bytes), number, || "inconsistent page size".to_owned())?;
             Meta::read(&page, number)
@@ -219,8 +224,8 @@ fn page_size(page: &[u8]) -> Option<usize> {
     usize::try_from(u32_at(page, 40)).ok()
 }
 
-fn short(error: std::io::Error) -> Damage {
-    if error.kind() == std::io::ErrorKind::UnexpectedEof {
+fn short(error: io::Error) -> Damage {
+    if error.kind() == io::ErrorKind::UnexpectedEof {
         return Damage::File("the file is shorter than two meta pages".to_owned());
     }
     Damage::Io(error)

@@ -48,7 +48,7 @@ pub(super) fn clear_free_space(bytes: &mut [u8]) {
 }
 
 /// Returns the end of a page's node offsets and the start of its nodes.
-fn free_space(bytes: &[u8]) -> (usize, usize) {
+pub(super) fn free_space(bytes: &[u8]) -> (usize, usize) {
     (u16_at(bytes, 12).into(), u16_at(bytes, 14).into())
 }
 

@@ -110,7 +110,7 @@ impl Walk<'_> {
         let (key, value) = page.leaf(index);
         let kind = || format!("node {index} has the wrong type");
         if let Value::Overflow { page, bytes } = value {
-            let pages = self.source.run(page, bytes as u64)?;
+            let pages = self.source.run(page, bytes)?;
             self.census.claim_run(page, pages)?;
             self.counted.overflows += pages;
         }

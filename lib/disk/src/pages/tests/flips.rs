@@ -93,18 +93,23 @@ fn bits_of(at: u64, bytes: u64) -> impl Iterator<Item = u64> {
 
 #[test]
 fn every_flip_in_both_meta_pages_is_rejected_or_harmless() {
-    let found = fates(1, |_| bits_of(0, 2 * PAGE).collect());
-    let newest_bytes = 152;
+    let field_bytes = 152;
+    let bits_of_page = |at: u64| {
+        let padding = bits_of(at + field_bytes, PAGE - field_bytes);
+        bits_of(at, field_bytes).chain(padding.step_by(61))
+    };
+    let found = fates(1, |_| bits_of_page(0).chain(bits_of_page(PAGE)).collect());
     for (bit, fate) in &found {
         let (page, byte) = (bit / 8 / PAGE, bit / 8 % PAGE);
         assert_ne!(*fate, Fate::Content, "page {page} byte {byte}");
-        // Everything after the fields must be zero.
-        assert!(byte < newest_bytes || *fate == Fate::Rejected, "page {page} byte {byte}");
+        // Nothing reads the padding after the fields.
+        assert!(byte < field_bytes || *fate == Fate::Harmless, "page {page} byte {byte}");
     }
     let harmless = found.iter().filter(|(_, fate)| *fate == Fate::Harmless);
     let bytes: BTreeSet<u64> = harmless.map(|(bit, _)| bit / 8 % PAGE).collect();
     // Only the map size, and the trees and last page of the previous transaction, may change.
     let known = |byte: &u64| (32..40).contains(byte) || (44..144).contains(byte);
+    let known = |byte: &u64| known(byte) || *byte >= field_bytes;
     assert!(bytes.iter().all(known), "{bytes:?}");
 }
 
