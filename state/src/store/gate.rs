@@ -4,9 +4,9 @@
 //! transaction begins first, and changes are published before they are committed. So it can only be
 //! too old for the layers, which its id shows.
 
+use std::mem;
 use std::path::Path;
 use std::sync::Arc;
-use std::{io, mem};
 
 use disk::{Environment, Fault};
 use parking_lot::Mutex;
@@ -131,8 +131,7 @@ impl Gate {
 
     /// Freeing a layer is slow, so `access` returns what it replaces, to be dropped unlocked.
     fn with<T>(&self, access: impl FnOnce(&mut Published) -> T) -> Result<T, Fault> {
-        let closed =
-            || Fault::io("use state", &*self.path, io::Error::other("the store is closed"));
+        let closed = || Fault::echo("use state", &*self.path, "the store is closed");
         self.published.lock().as_mut().map(access).ok_or_else(closed)
     }
 }

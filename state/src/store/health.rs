@@ -1,6 +1,5 @@
 //! Tracks whether a store has failed or is closing, and reports its first fault.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -26,9 +25,9 @@ impl Health {
         }
     }
 
-    /// Records a fault. Only the first one is reported to the store's owner.
+    /// Records a fault. Only the first one is reported to the store's owner, and never an echo.
     pub(crate) fn fail(&self, fault: &Fault) {
-        if self.first.set(fault.to_string()).is_ok() {
+        if !fault.is_echo() && self.first.set(fault.to_string()).is_ok() {
             (self.on_fault)(fault);
         }
     }
@@ -75,9 +74,10 @@ impl Health {
     pub(crate) fn gone(&self) -> Fault {
         let why = match self.first.get() {
             Some(first) => format!("stopped by an earlier fault: {first}"),
-            None => "the store is closed".to_owned(),
+            None if self.is_closing() => "the store is closed".to_owned(),
+            None => return Fault::internal("use state", &self.path, "its work was interrupted"),
         };
-        Fault::io("use state", &self.path, io::Error::other(why))
+        Fault::echo("use state", &self.path, why)
     }
 }
 
