@@ -4,6 +4,10 @@
 //! tables, the entries of all groups. Each step has its own read transaction, so the writer can
 //! reuse freed pages between steps. Damage is a fault like any other: the log stops (W6).
 //!
+//! Records are read through the page cache, so the page check also compares that with the device.
+//! If only the device is damaged, the file is rewritten from the cache. Otherwise the node would
+//! have to join again, and two such nodes would cost their groups the majority.
+//!
 //! # Limits
 //!
 //! A step reads either [`STEP_RECORDS`] entries or all pages. Purging keeps the page count small.
@@ -25,8 +29,17 @@ use crate::wal::Wal;
 pub const STEP_RECORDS: u64 = 4_096;
 
 /// The progress of a scrub pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pass {
+    at: At,
+    /// Whether a data file that is damaged only on the device is rewritten.
+    may_rewrite: bool,
+    /// The damage that the last step has repaired.
+    repaired: Option<String>,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Pass {
+enum At {
     /// The pages of the environment come next.
     #[default]
     Pages,
@@ -39,9 +52,20 @@ pub enum Pass {
 }
 
 impl Pass {
+    /// Begins a pass that rewrites a data file which is damaged only on the device. The default
+    /// pass treats that as a fault.
+    pub fn repairing() -> Self {
+        Self { may_rewrite: true, ..Self::default() }
+    }
+
     /// Whether everything was read.
     pub fn is_over(&self) -> bool {
-        *self == Self::End
+        self.at == At::End
+    }
+
+    /// Describes the damage that the last step has repaired, if there was any.
+    pub fn take_repaired(&mut self) -> Option<String> {
+        self.repaired.take()
     }
 }
 
@@ -70,20 +94,39 @@ impl Wal {
 }
 
 fn step(store: &dyn Store, pass: &mut Pass) -> Result<u64, Fault> {
-    let (read, next) = match *pass {
-        Pass::Pages => {
-            store.check_pages()?;
-            (0, Pass::Facts)
+    let (read, next) = match pass.at {
+        At::Pages => {
+            match store.check_pages() {
+                Err(damage) if damage.is_mismatch() && pass.may_rewrite => {
+                    rewrite(store)?;
+                    pass.repaired = Some(damage.without_advice());
+                }
+                checked => checked?,
+            }
+            (0, At::Facts)
         }
-        Pass::Facts => (check_facts(store)?, Pass::Entries(None)),
-        Pass::Entries(last) => {
+        At::Facts => (check_facts(store)?, At::Entries(None)),
+        At::Entries(last) => {
             let (read, last) = check_entries(store, last)?;
-            (read, last.map_or(Pass::End, |last| Pass::Entries(Some(last))))
+            (read, last.map_or(At::End, |last| At::Entries(Some(last))))
         }
-        Pass::End => (0, Pass::End),
+        At::End => (0, At::End),
     };
-    *pass = next;
+    pass.at = next;
     Ok(read)
+}
+
+/// Replaces the data file with a copy from the page cache.
+fn rewrite(store: &dyn Store) -> Result<(), Fault> {
+    // It may be the cache that is damaged.
+    let mut records = Pass { at: At::Facts, ..Pass::default() };
+    while !records.is_over() {
+        step(store, &mut records)?;
+    }
+
+    // A copy that does not fit on the disk changes nothing, and the check then fails again.
+    store.shrink()?;
+    store.check_pages()
 }
 
 /// Checks the tables `system` and `groups`. Returns the number of facts read.

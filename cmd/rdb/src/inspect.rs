@@ -5,6 +5,7 @@
 //! * `access` tells the limits of this process from damage.
 //! * [`directory`] finds the identity file, the log and the groups' folders.
 //! * [`log`] and [`state`] read them through the crates `wal` and `state`.
+//! * `device` compares what they have read with the disk.
 //! * [`topology`] shows nodes and replicas, from the identity file or the meta group.
 //! * [`sharding`] shows shards and their moves.
 //! * [`table`] collects the results, and prints them as tables or as JSON.
@@ -13,6 +14,7 @@
 
 pub(crate) mod access;
 mod action;
+mod device;
 pub mod directory;
 pub mod entry;
 pub mod log;
@@ -148,6 +150,7 @@ fn read(directory: &Directory, args: &InspectArgs) -> Findings {
         What::Verify => {
             log::verify(directory, &mut findings);
             state::verify(directory, &mut findings);
+            device::verify(directory, &mut findings);
         }
     }
     findings

@@ -4,6 +4,8 @@
 //! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over a part of the
 //! scrub window. Damage is a storage fault, which [`faults`](super::faults) handles.
 //!
+//! A pass reads the device, because the page cache would hide its damage until the next reboot.
+//!
 //! # Invariants
 //!
 //! * S1: all data that a node serves was verified within the window: when it was opened, by a
@@ -17,10 +19,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use disk::blocking;
+use api::GroupId;
+use disk::environment::DATA_FILE;
+use disk::{blocking, device};
 use tokio::time::{Instant, sleep, sleep_until};
+use wal::scrub::Pass as LogPass;
 
 use crate::group::view::Cluster;
+use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::node::Node;
 
 /// The last complete pass began up to two passes ago. With this many in a window, that is recent
@@ -35,6 +41,8 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Scrubs until damage is found. The log or the state reports the fault itself.
 pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
+    warn_without_direct_io(&node).await;
+
     loop {
         let started = Instant::now();
         let before = node.scrubbed.lock().rows;
@@ -55,17 +63,37 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     }
 }
 
+async fn warn_without_direct_io(node: &Node) {
+    // The log and the states may be on different file systems.
+    let data = &node.options.data;
+    let folders = [data.join(LOG_FOLDER), data.join(STATE_FOLDER).join(GroupId::META.to_string())];
+    let find = || folders.into_iter().find(|path| device::lacks_direct_io(&path.join(DATA_FILE)));
+
+    if let Ok(Some(folder)) = blocking::run(find).await {
+        tracing::warn!(
+            path = %folder.display(),
+            "the file system has no direct I/O, so the page cache can hide damage from the scrubber"
+        );
+    }
+}
+
 /// Verifies everything once. Returns `None` after a fault.
 async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
     let pause = pace(node.options.storage.scrub_window, steps(cluster, wal).await?);
 
-    let mut pass = wal::scrub::Pass::default();
+    let may_repair = node.options.storage.auto_repair;
+    let mut pass = if may_repair { LogPass::repairing() } else { LogPass::default() };
     while !pass.is_over() {
         sleep(pause).await;
         let wal = wal.clone();
         let (read, next) = blocking::run(move || (wal.scrub(&mut pass), pass)).await.ok()?;
         node.scrubbed.lock().rows += read.ok()?;
         pass = next;
+
+        if let Some(damage) = pass.take_repaired() {
+            let faults = Arc::clone(&node.faults);
+            blocking::run(move || faults.record_rewrite(damage)).await.ok()?;
+        }
     }
 
     for gid in cluster.gids() {

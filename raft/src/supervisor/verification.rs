@@ -1,13 +1,21 @@
 //! Decides which states a start verifies, and records a stop after which the next one need not.
+//!
+//! After a fault, the page cache may hide damage on the disk, or have writes that never reached it.
+//! Such a start verifies what the device has.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use api::GroupId;
+use disk::environment::DATA_FILE;
+use disk::{Fault, device, pages};
 
-use crate::host::storage::blocking;
+use crate::host::storage::{LOG_FOLDER, blocking, state_folders};
 use crate::node::Node;
 use crate::node::clean_stop::CleanStop;
+use crate::node::repairs::Part;
+use crate::repair;
 
 /// Returns the groups whose states are still verified. Call this before any file is opened.
 pub(super) async fn verified_groups(node: &Node) -> BTreeSet<GroupId> {
@@ -21,9 +29,36 @@ pub(super) async fn verified_groups(node: &Node) -> BTreeSet<GroupId> {
         Err(why) => {
             tracing::info!(why, "verifying all data");
             node.checked_ms.store(node.wall_ms(), Ordering::Relaxed);
+            let faults = Arc::clone(&node.faults);
+            let follows_fault = blocking(move || faults.take_earlier_failure()).await;
+            if (follows_fault || node.options.storage.always_verify)
+                && let Err(fault) = bypass_page_cache(node).await
+            {
+                node.fault(&fault);
+            }
             BTreeSet::new()
         }
     }
+}
+
+/// Makes the checks of this start read the device.
+async fn bypass_page_cache(node: &Node) -> Result<(), Fault> {
+    let data = node.options.data.clone();
+    let log = data.join(LOG_FOLDER);
+    blocking(move || device::evict_files(&log)).await?;
+
+    for (gid, folder) in blocking(move || state_folders(&data)).await {
+        // A lost write can leave an old page that passes every check. Only the cache shows that.
+        if node.options.storage.auto_repair && node.faults.repairs.is_pending(Part::State(gid)) {
+            let file = folder.join(DATA_FILE);
+            let checked = blocking(move || pages::check_with_device(&file)).await;
+            if let Some(mismatch) = checked.err().filter(Fault::is_mismatch) {
+                let _unfinished = repair::state::begin(node, gid, mismatch.without_advice()).await;
+            }
+        }
+        blocking(move || device::evict_files(&folder)).await?;
+    }
+    Ok(())
 }
 
 async fn usable_record(node: &Node) -> Result<CleanStop, &'static str> {

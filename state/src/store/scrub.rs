@@ -5,16 +5,19 @@
 //! with the rows of the same instant, and a view stays open only as long as one shard takes. Any
 //! corruption is a fault, and stops the store (G4). Only a snapshot can be deleted instead.
 //!
+//! Rows are read through the page cache, so the pass begins by comparing that with the device.
+//!
 //! # Limits
 //!
-//! A step covers one shard, [`STEP_REQUESTS`] dedup rows, one snapshot, or the pages of the whole
-//! environment. The page check blocks the reuse of freed pages for as long as a snapshot's copy
-//! does.
+//! A step covers a part of that [`Sweep`], one shard, [`STEP_REQUESTS`] dedup rows, one snapshot,
+//! or the pages of the whole environment. The page check blocks the reuse of freed pages for as
+//! long as a snapshot's copy does.
 
 use std::path::{Path, PathBuf};
 
 use api::ShardId;
 use disk::Fault;
+use disk::pages::Sweep;
 
 use super::recovery;
 use super::{Shared, Store};
@@ -30,6 +33,7 @@ const OPERATION: &str = "scrub state";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pass {
     at: At,
+    sweep: Sweep,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +62,8 @@ impl Store {
     pub fn scrub_steps(&self) -> Result<u64, Fault> {
         let view = self.view()?;
         let shards = view.owned_shards()?.len() as u64;
-        Ok(4 + shards + view.request_rows()? / STEP_REQUESTS)
+        let sweep = Sweep::steps(self.usage()?.file_bytes);
+        Ok(3 + sweep + shards + view.request_rows()? / STEP_REQUESTS)
     }
 
     /// Runs the next step of a pass. Returns the number of rows read.
@@ -96,7 +101,7 @@ impl Store {
 
     /// Verifies all pages and rows in one step.
     pub(super) fn verify_now(&self) -> Result<(), Fault> {
-        let pages = self.shared.gate.environment()?.check_pages();
+        let pages = self.shared.gate.environment()?.check_cached_pages();
         let verified = pages.and_then(|_| self.view()?.expect_sound());
         verified.map_err(|fault| recovery::advised(fault, self.group()))
     }
@@ -105,10 +110,7 @@ impl Store {
 fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     let mut report = VerifyReport::default();
     let next = match std::mem::take(&mut pass.at) {
-        At::Pages => {
-            shared.gate.environment()?.check_pages()?;
-            At::Small
-        }
+        At::Pages => check_pages(shared, &mut pass.sweep)?,
         At::Small => {
             verify::verify_sealed(&shared.gate.view()?, &mut report)?;
             At::Shard(ShardId(0))
@@ -135,6 +137,17 @@ fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     let report = report.into_fault(OPERATION, shared.folder.path())?;
     pass.at = next;
     Ok(report.rows_read)
+}
+
+/// Continues the sweep, and checks the pages once it is over.
+fn check_pages(shared: &Shared, sweep: &mut Sweep) -> Result<At, Fault> {
+    sweep.step(&shared.folder.data())?;
+    if !sweep.is_over() {
+        return Ok(At::Pages);
+    }
+
+    shared.gate.environment()?.check_swept_pages(sweep)?;
+    Ok(At::Small)
 }
 
 /// Verifies one snapshot file that is not in `read`, even if the store no longer uses it.
