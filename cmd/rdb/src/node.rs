@@ -116,6 +116,9 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     let stay_down = config.stay_down;
     let transport = Arc::new(transport(&config, peers, Arc::clone(&peer_tls)));
     let node = raft::Node::open(claim, world(transport, stay_down))?;
+    if restore.is_none() {
+        restart::on_bus_error(&node).map_err(Failure::cannot("catch SIGBUS"))?;
+    }
     follow_seeds(&node, &config);
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
 

@@ -93,11 +93,10 @@ impl Transfer<'_> {
         let have_bytes = self.offer(file.name(), file.bytes(), file.header().raw_bytes).await?;
 
         tracing::info!(file = file.name(), bytes = file.bytes(), have_bytes, "sending a snapshot");
-        let chunks = read_file(file.path().to_owned(), have_bytes).filter_map(|chunk| async {
-            chunk
-                .inspect_err(|error| tracing::error!(%error, "cannot read a snapshot to send"))
-                .ok()
-        });
+        let store = self.store.clone();
+        let sent = file.clone();
+        let chunks = read_file(file.path().to_owned(), have_bytes)
+            .filter_map(move |chunk| unless_unreadable(chunk, store.clone(), sent.clone()));
         self.install(Some(file), file.bytes(), chunks.boxed()).await
     }
 
@@ -146,6 +145,22 @@ impl Transfer<'_> {
         self.attempts.has_verified = false;
         message::read_vote(installed.vote).map_err(unavailable)
     }
+}
+
+/// Returns the chunk, or gives up a `snapshot` that every later attempt would fail to read too.
+async fn unless_unreadable(
+    chunk: io::Result<peer::SnapshotChunk>,
+    store: Store,
+    snapshot: SnapshotFile,
+) -> Option<peer::SnapshotChunk> {
+    let Err(error) = &chunk else { return chunk.ok() };
+    tracing::error!(%error, "cannot read a snapshot to send");
+
+    // A newer snapshot may have replaced the file.
+    if error.kind() != io::ErrorKind::NotFound {
+        let _reported_by_the_store = verify_rejected(store, Some(snapshot)).await;
+    }
+    None
 }
 
 /// Looks for damage in a state, and in its `snapshot`, that a peer has rejected.

@@ -59,7 +59,7 @@ impl Store {
         // N2: no checkpoint may fall between reading the position and the start of the copy.
         let nothing_is_committed = shared.checkpointer.committing.lock();
         let position = system::read_position(&tables, &RoTxn::begin(&environment)?)?;
-        let pipe = Pipe::start(&shared, environment.clone()).or_fault("start copy", path)?;
+        let pipe = Pipe::start(self, environment.clone()).or_fault("start copy", path)?;
         let pages = CompactCopy::open(BufReader::with_capacity(1 << 18, pipe), path)?;
         drop(nothing_is_committed);
 
@@ -120,11 +120,15 @@ impl Read for StateCopy {
 }
 
 impl Pipe {
-    fn start(shared: &Shared, environment: Environment) -> io::Result<Self> {
+    fn start(store: &Store, environment: Environment) -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
-        let flush = Arc::clone(&shared.options.flush);
-        let copy = move || flush.copy(&environment, &mut File::from(OwnedFd::from(writer)));
-        let thread = thread::Builder::new().name(format!("copy-{}", shared.options.group));
+        let thread = thread::Builder::new().name(format!("copy-{}", store.group()));
+        let store = store.clone();
+        let copy = move || {
+            let mut writer = File::from(OwnedFd::from(writer));
+            let copied = store.shared.options.flush.copy(&environment, &mut writer);
+            copied.inspect_err(|fault| store.report_damage(fault))
+        };
         Ok(Self { reader, writer: Some(thread.spawn(copy)?) })
     }
 }

@@ -6,14 +6,25 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, io};
+
+use raft::{Fatal, Node};
 
 use crate::exit::Exit;
 use crate::signals;
 
 /// The shortest time between restarts. A start may fail at once, as on a disk without inodes.
 pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Restarts the node once a page of a mapped file is unreadable. The next start reads all files
+/// without a map first, and repairs the damaged one.
+pub(super) fn on_bus_error(node: &Node) -> io::Result<()> {
+    let on_fatal = Arc::clone(&node.world.on_fatal);
+    let what = "cannot access a page of a mapped file (SIGBUS)";
+    disk::bus_error::catch(move || on_fatal(Fatal::Restart(what.to_owned())))
+}
 
 /// Executes this program again, with the same arguments. Returns if a stop signal has arrived, or
 /// if `exec` fails.
