@@ -14,7 +14,7 @@ use super::{RETRY_PAUSE, works_without_this_node};
 use crate::group::view::Cluster;
 use crate::node::{Fatal, Node};
 
-/// Waits until every group works without this node, and records that the next start deletes its
+/// Waits until every group commits without this node, and records that the next start deletes its
 /// data. No group may be open.
 pub(crate) async fn run(node: &Node, cluster: &Cluster, damage: &Fault) -> Fatal {
     loop {
@@ -25,9 +25,9 @@ pub(crate) async fn run(node: &Node, cluster: &Cluster, damage: &Fault) -> Fatal
             ));
         }
 
-        let rounds = formed_groups(&topology)
+        let probes = formed_groups(&topology)
             .map(async |gid| (!works_without_this_node(cluster, gid).await).then_some(gid));
-        let Some(gid) = join_all(rounds).await.into_iter().flatten().next() else { break };
+        let Some(gid) = join_all(probes).await.into_iter().flatten().next() else { break };
         node.waits_for(format!(
             "its log is damaged; it keeps its data until group {gid} works without it, and then \
              joins again as a new node; if that majority is lost for good, see `rdb recover --help`"

@@ -5,6 +5,7 @@
 //! outcome of a call that was sent but got no response is unknown.
 
 use std::future::Future;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends the commands to the leader to be proposed.
 pub async fn propose(
-    cluster: Arc<Cluster>,
+    cluster: impl Deref<Target = Cluster>,
     group: GroupId,
     leader: NodeId,
     leadership: watch::Receiver<Leadership>,
@@ -90,7 +91,7 @@ pub async fn read_index(
 }
 
 /// Gets a read index from the leader's next read round.
-pub(crate) async fn join_round(
+async fn join_round(
     cluster: &Cluster,
     group: GroupId,
     leader: NodeId,

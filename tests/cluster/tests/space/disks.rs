@@ -1,6 +1,7 @@
 //! Fills real file systems, and runs each remedy that a hint or the manual names.
 
 mod background;
+mod damaged_log;
 mod random_rows;
 
 use std::fs;
