@@ -61,6 +61,7 @@ pub mod go;
 pub mod halt;
 pub mod hello;
 pub mod legacy;
+pub mod loop_disk;
 pub mod marker;
 pub mod mock_node;
 pub mod node;

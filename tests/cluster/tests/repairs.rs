@@ -1,4 +1,8 @@
 //! Tests that nodes repair damaged files by themselves, and keep their data when they cannot.
+//!
+//! Clients read throughout, because their errors must not change how a node handles its damage.
+
+mod devices;
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -8,17 +12,35 @@ use std::time::Duration;
 use tests::damage::{flip, positions};
 use tests::deadline::until;
 use tests::scrape::scrape;
-use tests::{Cluster, Command, Node, Options};
+use tests::{Client, Cluster, Command, Node, Options};
+use tokio::task::JoinSet;
 
 const WAIT_MAX: Duration = Duration::from_secs(90);
 const VALUE: &str = "a value whose bytes are going to be damaged";
 
-/// A cluster whose first group has [`VALUE`].
-async fn with_value(options: Options) -> Cluster {
+const READERS_PER_NODE: usize = 3;
+const READ_PAUSE: Duration = Duration::from_millis(5);
+
+/// A cluster whose first group has [`VALUE`], and its readers.
+async fn with_value(options: Options) -> (Cluster, JoinSet<()>) {
     let cluster = Cluster::start_with(options.groups(1).set("storage.log_keep_entries", "0")).await;
     cluster.node(0).client.ok(&Command::put_key("rows", "k", VALUE)).await;
+    cluster.node(0).client.ok(&Command::put_key("rows", "hot", "v")).await;
     cluster.wait_caught_up(WAIT_MAX).await;
-    cluster
+
+    let readers = keep_reading(&cluster);
+    (cluster, readers)
+}
+
+/// Reads an intact row through every node, until the result is dropped.
+fn keep_reading(cluster: &Cluster) -> JoinSet<()> {
+    let read = |client: Client| async move {
+        loop {
+            let _served_or_not = client.send(&Command::get_key("rows", "hot")).await;
+            tokio::time::sleep(READ_PAUSE).await;
+        }
+    };
+    (0..READERS_PER_NODE).flat_map(|_| cluster.clients()).map(read).collect()
 }
 
 /// Makes every node take snapshots, and purge its logs up to them.
@@ -61,7 +83,8 @@ async fn wait_repaired(node: &Node, part: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_repairs_a_flipped_row_from_its_snapshot_and_stops_at_the_third() {
-    let cluster = with_value(Options::default().nodes(1).set("storage.scrub_window", "2s")).await;
+    let (cluster, _readers) =
+        with_value(Options::default().nodes(1).set("storage.scrub_window", "2s")).await;
     let node = cluster.node(0);
     purge_logs(&cluster).await;
     node.terminate();
@@ -90,7 +113,7 @@ async fn a_single_node_repairs_a_flipped_row_from_its_snapshot_and_stops_at_the_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_or_a_backup_that_meets_a_flipped_row_starts_its_repair() {
     for command in ["rdbctl snapshot --for 5s", "rdbctl backup rows.backup"] {
-        let cluster = with_value(Options::default().nodes(1)).await;
+        let (cluster, _readers) = with_value(Options::default().nodes(1)).await;
         let node = cluster.node(0);
         purge_logs(&cluster).await;
         // A snapshot needs a new entry. After the flip, this write would notice it first.
@@ -105,7 +128,7 @@ async fn a_snapshot_or_a_backup_that_meets_a_flipped_row_starts_its_repair() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn meta_pages_that_are_zeroed_under_a_running_node_are_repaired() {
-    let cluster = with_value(Options::default().nodes(1)).await;
+    let (cluster, _readers) = with_value(Options::default().nodes(1)).await;
     let node = cluster.node(0);
     purge_logs(&cluster).await;
     let data = fs::File::options().write(true).open(node.state(1).join("data.mdb")).unwrap();
@@ -119,7 +142,7 @@ async fn meta_pages_that_are_zeroed_under_a_running_node_are_repaired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_verifies_its_state_and_its_snapshot_when_a_follower_rejects_them() {
     for (is_row_damaged, part) in [(false, "a snapshot"), (true, "the state")] {
-        let cluster = with_value(Options::default().nodes(3)).await;
+        let (cluster, _readers) = with_value(Options::default().nodes(3)).await;
         let behind = cluster.node(2);
         behind.terminate();
         cluster.rdbctl_eventually("put rows other v").await;
@@ -147,7 +170,7 @@ async fn a_leader_verifies_its_state_and_its_snapshot_when_a_follower_rejects_th
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_source_of_a_repair_verifies_its_state_when_its_copy_is_rejected() {
-    let cluster = with_value(Options::default().nodes(3)).await;
+    let (cluster, _readers) = with_value(Options::default().nodes(3)).await;
     purge_logs(&cluster).await;
     let [repairing, source, down] = [0, 1, 2].map(|index| cluster.node(index));
     down.terminate();
@@ -163,7 +186,8 @@ async fn the_only_source_of_a_repair_verifies_its_state_when_its_copy_is_rejecte
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_snapshot_is_replaced_without_a_restart() {
-    let cluster = with_value(Options::default().nodes(1).set("storage.scrub_window", "2s")).await;
+    let (cluster, _readers) =
+        with_value(Options::default().nodes(1).set("storage.scrub_window", "2s")).await;
     let node = cluster.node(0);
     purge_logs(&cluster).await;
     let snapshot = node.snapshots(1).remove(0);
@@ -180,7 +204,7 @@ async fn a_flipped_snapshot_is_replaced_without_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_without_a_second_copy_stops_and_keeps_its_damaged_state() {
-    let cluster = with_value(Options::default().nodes(1)).await;
+    let (cluster, _readers) = with_value(Options::default().nodes(1)).await;
     let node = cluster.node(0);
     purge_logs(&cluster).await;
     node.terminate();
@@ -196,7 +220,7 @@ async fn a_single_node_without_a_second_copy_stops_and_keeps_its_damaged_state()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_three_nodes_get_their_states_from_the_last_good_copy() {
-    let cluster = with_value(Options::default().nodes(3)).await;
+    let (cluster, _readers) = with_value(Options::default().nodes(3)).await;
     purge_logs(&cluster).await;
     let [first, second, sound] = [0, 1, 2].map(|index| cluster.node(index));
     cluster.nodes.iter().for_each(Node::kill);
@@ -218,7 +242,7 @@ async fn two_of_three_nodes_get_their_states_from_the_last_good_copy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_three_nodes_with_damaged_logs_keep_their_data_until_one_log_is_back() {
-    let cluster = with_value(Options::default().nodes(3)).await;
+    let (cluster, _readers) = with_value(Options::default().nodes(3)).await;
     let [first, second] = [0, 1].map(|index| cluster.node(index));
     let log = |node: &Node| node.replication().join("data.mdb");
     first.terminate();

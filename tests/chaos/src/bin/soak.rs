@@ -25,8 +25,11 @@ const PROGRAMS: [&str; 4] = ["sim", "chaos", "crashes", "overload"];
 /// The test that fills real file systems with random rows, as arguments of xtask.
 const RANDOM_DISKS: &[&str] = &["test", "--profile", "namespaces", "random_rows_fill_the_disks"];
 
-/// Run the container and Helm tests, then repeat the simulation, chaos, crash, overload and disk
-/// tests.
+/// The tests that damage loop devices and cut their power, as arguments of xtask.
+const DEVICES: &[&str] = &["test", "--profile", "devices"];
+
+/// Run the container and Helm tests, then repeat the simulation, chaos, crash, overload, disk and
+/// device tests.
 #[derive(Debug, Parser)]
 struct Args {
     /// How many times to run each program.
@@ -72,6 +75,12 @@ fn main() -> ExitCode {
     } else {
         println!("NOT TESTED: the Helm chart, because this machine cannot run its Kubernetes");
     }
+    let mut repeated = vec![("disks", RANDOM_DISKS)];
+    if can_damage_devices() {
+        repeated.push(("devices", DEVICES));
+    } else {
+        println!("NOT TESTED: damaged devices, which need root, loop devices and mkfs.btrfs");
+    }
     let mut failed_suites = Vec::new();
     for (name, xtask) in suites {
         failed_suites.extend((!run_suite(&args, name, xtask)).then(|| name.to_owned()));
@@ -80,8 +89,10 @@ fn main() -> ExitCode {
         for (name, totals) in &mut sums {
             totals.run_round(&args, name, round);
         }
-        let name = format!("disks-{round}");
-        failed_suites.extend((!run_suite(&args, &name, RANDOM_DISKS)).then_some(name));
+        for (name, xtask) in &repeated {
+            let name = format!("{name}-{round}");
+            failed_suites.extend((!run_suite(&args, &name, xtask)).then_some(name));
+        }
         print_totals(&sums, round, start);
     }
     for name in &failed_suites {
@@ -94,6 +105,11 @@ fn main() -> ExitCode {
 fn can_run_kubernetes() -> bool {
     let script = tests::compose::root().join("tests/kubernetes/kubernetes.sh");
     Command::new(script).arg("check").status().is_ok_and(|status| status.success())
+}
+
+fn can_damage_devices() -> bool {
+    let probe = "unshare -m true && losetup --find && mkfs.btrfs --version";
+    Command::new("sh").args(["-c", probe]).output().is_ok_and(|output| output.status.success())
 }
 
 /// Runs a suite with these arguments of xtask and a new seed, and returns whether it passed.
