@@ -1,8 +1,9 @@
 //! Incrementally verifies the log of a running node.
 //!
-//! A pass reads everything once, in steps: the pages of the environment, the rows of the small
-//! tables, the entries of all groups. Each step has its own read transaction, so the writer can
-//! reuse freed pages between steps. Damage is a fault like any other: the log stops (W6).
+//! A pass reads everything once, in steps: the journal, the pages of the environment, the rows of
+//! the small tables, the entries of all groups. Each step has its own read transaction, so the
+//! writer can reuse freed pages between steps. A damaged journal is rewritten from memory. Other
+//! damage is a fault like any other: the log stops (W6).
 //!
 //! Records are read through the page cache, so the page check also compares that with the device.
 //! If only the device is damaged, the file is rewritten from the cache. Otherwise the node would
@@ -15,7 +16,7 @@
 use std::ops::ControlFlow;
 
 use api::GroupId;
-use disk::Fault;
+use disk::{Fault, device};
 
 use crate::fact;
 use crate::identity;
@@ -40,8 +41,10 @@ pub struct Pass {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum At {
-    /// The pages of the environment come next.
+    /// The journal comes next.
     #[default]
+    Journal,
+    /// The pages of the environment come next.
     Pages,
     /// The small tables come next.
     Facts,
@@ -74,7 +77,7 @@ impl Wal {
     pub fn scrub_steps(&self) -> u64 {
         // Assumes at least 64 bytes per record, so this is usually an overestimate.
         let bytes = self.shared().store.usage().unwrap_or_default().used_bytes;
-        2 + bytes / (STEP_RECORDS * 64)
+        3 + bytes / (STEP_RECORDS * 64)
     }
 
     /// Takes the next step of a pass. Returns how many records it read.
@@ -85,16 +88,22 @@ impl Wal {
         if let Some(stop) = shared.queue.stopped() {
             return Err(stop);
         }
-        step(&*shared.store, pass).map_err(|fault| {
+        step(&*shared.store, pass).map_err(|fault| match shared.queue.stopped() {
             // An error caused by closing the log during the step is not a fault.
-            let closed = shared.queue.stopped();
-            closed.unwrap_or_else(|| shared.fail(fault.advise(identity::ADVICE)))
+            Some(Stop::Closed) => Stop::Closed,
+            _ => shared.fail(fault.advise(identity::ADVICE)),
         })
     }
 }
 
 fn step(store: &dyn Store, pass: &mut Pass) -> Result<u64, Fault> {
     let (read, next) = match pass.at {
+        At::Journal => {
+            if store.scrub_journal(&device::read)? {
+                pass.repaired = Some("a sector of its journal was damaged".to_owned());
+            }
+            (0, At::Pages)
+        }
         At::Pages => {
             match store.check_pages() {
                 Err(damage) if damage.is_mismatch() && pass.may_rewrite => {

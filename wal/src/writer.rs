@@ -97,8 +97,13 @@ impl Shared {
     pub(crate) fn fail(&self, fault: Fault) -> Stop {
         let fault = Arc::new(fault);
         let stop = Stop::Faulted(Arc::clone(&fault));
-        if !self.queue.stop(stop.clone()) {
-            return self.queue.stopped().unwrap_or(stop);
+        let is_first = self.queue.stop(stop.clone());
+        let first = self.queue.stopped().unwrap_or_else(|| stop.clone());
+
+        // A shrink or a scrub that fails closes the store, so the writer's echo may arrive first.
+        let follows_echo = matches!(&first, Stop::Faulted(first) if first.is_echo());
+        if fault.is_echo() || !(is_first || follows_echo) {
+            return first;
         }
         tracing::error!(%fault, "stopping the log after a storage fault");
         (self.on_fault)(&fault);

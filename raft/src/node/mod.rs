@@ -124,6 +124,7 @@ impl Node {
         let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
         let faults = Faults::new(&options, &world)?;
+        let world = faults.guard(world);
         let registry = Registry::new(data, identity, generations, faults.reporter());
 
         Ok(Arc::new(Self {

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use api::{ClusterId, GroupId};
+use disk::device::DeviceFile;
 use disk::fault::OrFault;
 use flate2::bufread::GzDecoder;
 use sha2::{Digest, Sha256};
@@ -104,7 +105,7 @@ impl SnapshotFile {
     /// Unpacks the data file into `to`, and stops once it exceeds the size in the header. Returns
     /// `Ok` only if the whole file was read and its hash matches.
     pub(super) fn unpack_into(&self, to: &mut impl io::Write) -> Result<(), BadSnapshot> {
-        let file = File::open(&self.path).or_fault("open snapshot", &self.path)?;
+        let file = DeviceFile::open(&self.path).or_fault("open snapshot", &self.path)?;
         let decoder = GzDecoder::new(BufReader::with_capacity(CHUNK, Hashing::new(file)));
         if read_header(&decoder)? != self.header {
             return Err(BadSnapshot::Content { what: "the header has changed".to_owned() });
@@ -150,8 +151,8 @@ impl SnapshotFile {
 /// Checks that the file at `path` has the hash in its name, whatever its header says.
 pub(crate) fn verify_hash(path: &Path) -> Result<(), BadSnapshot> {
     let named = parse_name(&path.file_name().unwrap_or_default().to_string_lossy())?;
-    let mut reader = Hashing::new(File::open(path).or_fault("open snapshot", path)?);
-    io::copy(&mut reader, &mut io::sink()).or_fault("read snapshot", path)?;
+    let mut reader = Hashing::new(DeviceFile::open(path).or_fault("open snapshot", path)?);
+    copy(&mut reader, &mut io::sink(), path)?;
     expect_hash(named, reader.finish())
 }
 

@@ -178,7 +178,7 @@ impl Store for LmdbStore {
     fn apply(&self, changes: &[Change]) -> Result<(), Fault> {
         let mut writing = self.writing.lock();
         let Some(open) = &mut *writing else {
-            return Err(Fault::internal("write log", self.path(), "the store is closed"));
+            return Err(Fault::echo("write log", self.path(), "the store is closed"));
         };
         let applied = self.write(open, changes);
         if applied.is_err() {

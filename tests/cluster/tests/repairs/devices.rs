@@ -167,6 +167,22 @@ async fn two_of_three_nodes_rewrite_their_damaged_logs_without_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_rewrites_its_damaged_journal_and_loses_no_write() {
+    for file_system in [FileSystem::Ext4, FileSystem::Btrfs] {
+        let (cluster, disks) = on_disks(scrubbing(1), &[file_system]).await;
+        let node = cluster.node(0);
+        node.client.ok(&Command::put_key("rows", "new", "in the journal")).await;
+
+        flip_words(&disks[0], JOURNAL, "in the journal");
+
+        wait_repaired(node, "the log").await;
+        assert_device_is_sound(&cluster, node, &disks[0]).await;
+        let new = node.client.ok(&Command::get_key("rows", "new")).await;
+        assert_eq!(new.triple().value, "in the journal");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_scrubber_replaces_a_snapshot_that_is_damaged_below_the_page_cache() {
     for file_system in [FileSystem::Ext4, FileSystem::Btrfs] {
         let (cluster, disks) = on_disks(scrubbing(1), &[file_system]).await;

@@ -4,14 +4,14 @@
 //! where the batch after the last readable one would be: that batch may have been acknowledged,
 //! and nothing else records whether it existed.
 
-use std::fs::File;
+use std::fs;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
 use disk::Fault;
+use disk::device::DeviceFile;
 use disk::fault::OrFault;
 
 use super::base::{Checkpoint, JournalState};
@@ -58,14 +58,14 @@ pub(super) fn read(directory: &Path, checkpointed: Option<Checkpoint>) -> Result
 
     let path = directory.join(FILE);
     let damaged = |what: String| Fault::corrupt("read journal", &path, what);
-    let file = match File::open(&path) {
+    let file = match DeviceFile::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let what = "the file is missing, but may have held the latest writes";
             return Ok(Replay { batches, damage: Some(damaged(what.to_owned())) });
         }
         opened => opened.or_fault("open journal", &path)?,
     };
-    let length = file.metadata().or_fault("measure journal", &path)?.len();
+    let length = fs::metadata(&path).or_fault("measure journal", &path)?.len();
 
     let content = read_content(|buffer, offset| file.read_exact_at(buffer, offset));
     let slots = parse(&content, checkpointed);
