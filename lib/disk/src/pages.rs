@@ -9,6 +9,7 @@
 //! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
 //! * With a [`Sweep`], a check also compares the page cache with the device.
 //! * [`CompactCopy`] reads a compacted copy while LMDB writes it.
+//! * [`salvage()`] saves the readable pairs of a file that fails the check.
 //!
 //! Bytes that LMDB never reads are not checked: unused space within a page, free pages, and the
 //! field that LMDB leaves unset in page headers. All other bytes are read, so that a bad sector is
@@ -34,6 +35,7 @@ mod field;
 mod free;
 mod meta;
 mod page;
+mod salvage;
 mod source;
 mod sweep;
 mod tree;
@@ -50,6 +52,7 @@ pub use copy::CompactCopy;
 use damage::Damage;
 use free::FreeList;
 use meta::{Meta, Metas};
+pub use salvage::{Gap, salvage};
 use source::Source;
 pub use sweep::Sweep;
 use tree::Leaves;

@@ -115,6 +115,17 @@ impl Meta {
         })
     }
 
+    /// Returns the meta pages of a damaged file that can be parsed, whatever their size.
+    pub(super) fn readable(file: &File) -> Vec<Self> {
+        let read = |page_bytes: usize, number: u64| {
+            let mut page = vec![0; page_bytes];
+            read::exact_at(file, page.get_mut(..META_BYTES)?, number * page_bytes as u64).ok()?;
+            Self::read(&page, number).ok().filter(|_| page_size(&page) == Some(page_bytes))
+        };
+        let sizes = (PAGE_BYTES_MIN.ilog2()..=PAGE_BYTES_MAX.ilog2()).map(|bits| 1 << bits);
+        sizes.flat_map(|page_bytes| [read(page_bytes, 0), read(page_bytes, 1)]).flatten().collect()
+    }
+
     /// Checks what must hold for the meta page that LMDB will use. The other page is exempt,
     /// because it may be left over from a failed commit.
     pub(super) fn expect_usable(&self) -> Result<(), Damage> {

@@ -4,3 +4,4 @@
 mod flips;
 mod generated;
 mod real;
+mod salvage;
