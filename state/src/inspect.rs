@@ -2,6 +2,13 @@
 //!
 //! `rdb inspect` uses this on a running or stopped node. It must run in a separate process, because
 //! a process can open an environment only once.
+//!
+//! For `rdb recover`, [`salvage()`] turns a copy of a damaged state into one that opens.
+
+mod damage;
+mod salvage;
+#[cfg(test)]
+mod tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +32,9 @@ use crate::overlay::RoTxn;
 use crate::read::view::View;
 use crate::snapshot::{BadSnapshot, SnapshotFile, store};
 use crate::store::recovery::{self, Marker, OpenError};
+
+pub use damage::{Damage, LostRows};
+pub use salvage::salvage;
 
 /// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

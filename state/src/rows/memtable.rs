@@ -41,6 +41,7 @@ use map::Map;
 pub(crate) use map::RowKey;
 pub(crate) use range::{EndCheck, FoundRow, Rows};
 use record::Band;
+pub(crate) use record::decode as decode_record;
 use writer::Writer;
 pub(crate) use writer::is_long;
 

@@ -61,7 +61,7 @@ pub(super) fn encode(row_key: &[u8], row: Option<Stored<'_>>) -> Vec<u8> {
 }
 
 /// Decodes a record into row key and row. Returns `None` if it is malformed.
-pub(super) fn decode(body: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(crate) fn decode(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (key_bytes, rest) = body.split_first_chunk()?;
     rest.split_at_checked(u16::from_be_bytes(*key_bytes).into())
 }
