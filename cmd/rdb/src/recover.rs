@@ -29,7 +29,7 @@ pub(crate) struct RecoverArgs {
     /// The surviving data directories, or copies of them. They are not modified.
     #[arg(value_name = "DIR", required = true)]
     directories: Vec<PathBuf>,
-    /// Only report how recent each group's data is, and which shards are lost.
+    /// Only report how recent each group's data is, and what is lost.
     #[arg(long)]
     dry_run: bool,
     /// The backup file to write. Its directory also needs free space for a copy of each DIR.
@@ -84,7 +84,7 @@ impl From<RecoveryError> for Failure {
 }
 
 /// Writes a backup from the survivors, encrypted to any `recipients`. If `config` is given,
-/// restores it with that node.
+/// restores it with that node, unless damage has made it incomplete.
 pub(crate) fn run(
     args: &RecoverArgs,
     config: Option<Config>,
@@ -116,8 +116,11 @@ pub(crate) fn run(
     let needs_stdout = args.bootstraps() || (args.is_to_stdout() && !args.dry_run);
     let show = if needs_stdout { output::progress } else { output::data };
     show(report(&salvage, args.output));
+    let is_complete = salvage.losses.is_empty();
     if args.dry_run {
-        return Ok(Exit::Success);
+        let incomplete =
+            Failure::refused("the survivors are damaged; a backup would be incomplete");
+        return if is_complete { Ok(Exit::Success) } else { Err(incomplete) };
     }
     confirm(args.yes, &salvage.others())?;
 
@@ -131,6 +134,12 @@ pub(crate) fn run(
     drop((salvage, scratch));
     let encrypted = if recipients.is_empty() { "" } else { ", encrypted to backup.recipients" };
     output::progress(format_args!("wrote {file}{encrypted}"));
+    if !is_complete {
+        return Err(Failure::refused(format!(
+            "the survivors are damaged, so the backup is incomplete and was not restored\n\
+             hint: to accept the losses in the report, run `rdb restore {file}`"
+        )));
+    }
 
     let Some(config) = config else { return Ok(Exit::Success) };
     let options =
@@ -153,12 +162,12 @@ fn stopped_survivor(directory: &Path) -> Result<Survivor<'_>, Failure> {
 }
 
 fn report(salvage: &Salvage, format: OutputFormat) -> String {
-    let Salvage { groups, lost, nameless_rows, .. } = salvage;
+    let Salvage { groups, lost, nameless_rows, losses, .. } = salvage;
     let cluster = salvage.cluster();
     if format == OutputFormat::Json {
         let report = json!({
             "cluster": cluster, "groups": groups, "lost_shards": lost,
-            "nameless_rows": nameless_rows, "other_nodes": salvage.others(),
+            "nameless_rows": nameless_rows, "other_nodes": salvage.others(), "losses": losses,
         });
         return report.to_string();
     }
@@ -171,10 +180,12 @@ fn report(salvage: &Salvage, format: OutputFormat) -> String {
     let table = cli::table::align(header, rows, 1);
 
     let mut lines = vec![format!("cluster {cluster}"), table.trim_end().to_owned()];
-    lines.push(match lost.len() {
-        0 => "All shards survived.".to_owned(),
-        count => format!("{count} shards are lost and will be empty: {lost}"),
-    });
+    if !lost.is_empty() {
+        lines.push(format!("{} shards are lost and will be empty: {lost}", lost.len()));
+    } else if losses.is_empty() {
+        lines.push("All shards survived.".to_owned());
+    }
+    lines.extend(losses.iter().map(ToString::to_string));
     if *nameless_rows > 0 {
         lines.push(format!(
             "{nameless_rows} rows are omitted because the names of their collections are lost."

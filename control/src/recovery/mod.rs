@@ -1,18 +1,30 @@
 //! Builds a backup from the data directories of a cluster that has lost its majority.
 //!
-//! No node runs meanwhile, and all calls block. `survivor` finds the newest state of each group,
-//! and `salvage` merges those states into a backup.
+//! No node runs meanwhile, and all calls block.
+//!
+//! * `survivor` copies a directory with `files`, and opens what is left of its states.
+//! * `log` reads what is left of its log, and `replica` replays a log onto a state.
+//! * `remains` finds the newest replicas of each group.
+//! * `choice` chooses the copy of a shard, and `salvage` merges those copies into a backup.
 
+mod choice;
+mod files;
+mod log;
+mod remains;
+mod replica;
 mod salvage;
 mod survivor;
 
 use std::fmt::Arguments;
 use std::path::PathBuf;
 
+use api::{GroupId, ShardId, ShardSet};
 use disk::Fault;
+use serde::Serialize;
 
+pub use remains::Remains;
 pub use salvage::{RecoveredGroup, Salvage};
-pub use survivor::{Remains, Survivor};
+pub use survivor::Survivor;
 
 /// Receives messages for the operator while the survivors are read.
 pub trait RecoveryLog {
@@ -21,6 +33,50 @@ pub trait RecoveryLog {
 
     /// Reports data that cannot be used. The recovery continues without it.
     fn warning(&self, message: Arguments<'_>);
+}
+
+/// Data that the survivors had, or may have had, but that damage keeps out of the backup.
+#[derive(Debug, Serialize, thiserror::Error)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Loss {
+    /// No intact state and log reach the last entry of a group.
+    #[error(
+        "Group {group} may lack acknowledged writes because of damage; it had reached entry \
+         {known_index} or later."
+    )]
+    LatestWrites {
+        /// The group.
+        group: GroupId,
+        /// The highest index that a damaged survivor is known to have had.
+        known_index: u64,
+    },
+    /// The meta group is taken from a state that has lost records.
+    #[error("Collections, users, roles or tokens may be missing, and auth may be disabled.")]
+    MetaRecords,
+    /// Shards are taken from intact copies that are older than damaged ones.
+    #[error("These shards are taken from older copies, because newer ones are damaged: {shards}")]
+    OlderShards {
+        /// The shards.
+        shards: ShardSet,
+    },
+    /// Only the readable rows of some shards are saved.
+    #[error("These shards have no intact copy, and may have missing or outdated rows: {shards}")]
+    PartialShards {
+        /// The shards.
+        shards: ShardSet,
+    },
+    /// Rows are missing from one of the [`Self::PartialShards`].
+    #[error("Shard {shard} lacks {count} rows of {collection}; known keys: [{}]", keys.join(", "))]
+    Rows {
+        /// The shard.
+        shard: ShardId,
+        /// The collection's name.
+        collection: String,
+        /// The number of rows.
+        count: u64,
+        /// The keys that can still be read, with escapes for bytes that are not printable ASCII.
+        keys: Vec<String>,
+    },
 }
 
 /// Why no backup can be built from the given directories.
@@ -40,8 +96,8 @@ pub enum RecoveryError {
     DifferentClusters(PathBuf, PathBuf),
     /// No usable replica of the meta group survived.
     #[error(
-        "none of the directories has the meta group, which holds the collection names; restore \
-         from a backup instead"
+        "none of the directories has a usable copy of the meta group, which holds the collection \
+         names; restore from a backup instead"
     )]
     NoMetaGroup,
     /// The cluster holds only a part of its data.

@@ -1,5 +1,7 @@
 //! Tests what `rdb recover` salvages when a majority of the nodes is permanently lost.
 
+mod damage;
+
 use serde_json::{Value, json};
 use tests::{Cluster, Options};
 
