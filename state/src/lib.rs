@@ -13,7 +13,7 @@
 //! 4. [`read`] has the [`View`], point reads and scans.
 //! 5. `dedup` remembers executed requests, so that a retry never takes effect twice.
 //! 6. [`data`] and [`meta`] are the state machines of the data groups and of the meta group.
-//! 7. `machine` applies a log entry with one of the two.
+//! 7. `machine` applies a log entry with one of the two, and [`digest`] hashes the result.
 //! 8. `files` is a group's directory, and [`snapshot`] is its whole state in one file.
 //! 9. [`store`] runs a group's state: it opens or recovers it, and owns the thread that changes it.
 //! 10. [`inspect`] reads a group's directory without a store.
@@ -56,6 +56,7 @@
 
 pub mod data;
 mod dedup;
+pub mod digest;
 mod files;
 pub mod format;
 pub mod inspect;

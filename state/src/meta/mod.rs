@@ -19,6 +19,7 @@
 
 mod apply;
 mod audit;
+mod canonical;
 mod history;
 mod reshard;
 mod restore;
@@ -35,6 +36,7 @@ use api::{CommandResult, MetaCommand};
 use disk::Fault;
 use tokio::sync::watch;
 
+pub(crate) use canonical::visit_canonical;
 pub use state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;

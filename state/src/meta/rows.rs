@@ -96,13 +96,20 @@ pub(super) fn write(
 ) -> Result<(), Fault> {
     let table = tables.meta;
     let path = tables.path();
-    let mut set = |key: Vec<u8>, body: Option<Vec<u8>>| match body {
+    encode(state, changes, |key, body| match body {
         Some(body) => {
             table.put(txn, &key, &seal::seal(&key, body)).or_fault("write meta row", path)
         }
         None => table.delete(txn, &key).map(drop).or_fault("delete meta row", path),
-    };
+    })
+}
 
+/// Passes the key of each changed row to `set`, with its body unless the row was deleted.
+pub(super) fn encode(
+    state: &MetaState,
+    changes: &[MetaChange],
+    mut set: impl FnMut(Vec<u8>, Option<Vec<u8>>) -> Result<(), Fault>,
+) -> Result<(), Fault> {
     for change in changes {
         match change {
             MetaChange::Bootstrap => {

@@ -44,13 +44,14 @@ pub(crate) mod thread;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use api::GroupId;
 use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
 use parking_lot::Mutex;
 use runtime::meter::{Counter, WorkMeter};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
@@ -76,6 +77,9 @@ pub use crate::machine::Entry;
 pub use copy::StateCopy;
 pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OnFault, OpenOptions};
 pub use receive::{AcceptedCopy, IncomingCopy};
+
+/// Divides a group's time into the periods of [`Store::next_period`].
+pub const PERIOD: Duration = Duration::from_secs(10);
 
 /// The applied position of a group's state. Everything up to it is visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -138,6 +142,8 @@ pub(crate) struct Shared {
     data_files: Counter,
     /// The index up to which openraft was asked to purge the log. Held only to copy it.
     purge_goal: Mutex<Option<u64>>,
+    /// The caller of [`Store::next_period`]. Held only to set or take it.
+    period_waiter: Mutex<Option<oneshot::Sender<View>>>,
 }
 
 impl Store {
@@ -184,6 +190,7 @@ impl Store {
             checkpoint_bytes: usize::MAX.into(),
             meta: machine.meta.as_ref().map(|meta| meta.views.subscribe()),
             purge_goal: Mutex::default(),
+            period_waiter: Mutex::default(),
             data_files: Counter::default(),
         });
 
@@ -218,6 +225,14 @@ impl Store {
     pub fn view(&self) -> Result<View, Fault> {
         self.shared.health.check()?;
         self.shared.gate.view()
+    }
+
+    /// Requests a view of the state right after the entry that begins the next [`PERIOD`]. That is
+    /// the same entry on every replica. A later request cancels this one.
+    pub fn next_period(&self) -> oneshot::Receiver<View> {
+        let (sender, view) = oneshot::channel();
+        *self.shared.period_waiter.lock() = Some(sender);
+        view
     }
 
     /// Identifies the current data file, or returns `None` if the store is closing. A view of an

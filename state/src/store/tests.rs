@@ -6,6 +6,7 @@ mod backlog;
 mod checkpoint;
 mod crash;
 mod data;
+mod digests;
 mod encoding;
 mod fixture;
 mod flips;

@@ -13,10 +13,11 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::checkpoint::Checkpoint;
 use super::shrink::Compacted;
-use super::{Applied, Driver, Entry, Shared, open};
+use super::{Applied, Driver, Entry, PERIOD, Shared, open};
 use crate::format::system::{self, AppliedPosition};
 use crate::machine::Machine;
 use crate::overlay::{Finished, Layer, Layers, RoTxn, RwTxn, Spill};
+use crate::read::view::View;
 use crate::rows::table::RowTable;
 use crate::snapshot::install::Prepared;
 
@@ -89,12 +90,15 @@ pub(super) struct StateWorker {
     position: AppliedPosition,
     /// Whether a message has ended halfway, so that the machine no longer matches the layers.
     is_interrupted: bool,
+    /// Waits for a view of the last applied entry, which has begun a period.
+    period_waiter: Option<oneshot::Sender<View>>,
 }
 
 impl StateWorker {
     pub(super) fn new(shared: Arc<Shared>, machine: Machine, rows: RowTable) -> Self {
         let position = shared.position.lock().clone();
-        Self { shared, machine, rows, active: Arc::default(), position, is_interrupted: false }
+        let active = Arc::default();
+        Self { shared, machine, rows, active, position, is_interrupted: false, period_waiter: None }
     }
 
     /// Starts a thread that executes messages until the store is closed or every handle is dropped.
@@ -174,8 +178,8 @@ impl StateWorker {
         let mut results = Vec::with_capacity(message.entries.len());
         let mut is_full = false;
         for entry in &message.entries {
-            if is_full {
-                self.end(txn, true)?;
+            if is_full || self.period_waiter.is_some() {
+                self.end(txn, is_full)?;
                 txn = self.begin(&shared, &environment, &advance)?;
             }
             results.push(self.apply_entry(&mut txn, entry)?);
@@ -189,7 +193,7 @@ impl StateWorker {
             on_results(mem::take(&mut results));
         }
         let ends_layer = is_full || wants_checkpoint;
-        if ends_layer || message.publish || txn.is_direct() {
+        if ends_layer || message.publish || txn.is_direct() || self.period_waiter.is_some() {
             self.end(txn, ends_layer)?;
         } else if let Finished::Layer(active) = txn.finish() {
             self.active = active;
@@ -252,12 +256,21 @@ impl StateWorker {
     }
 
     fn apply_entry(&mut self, txn: &mut RwTxn<'_>, entry: &Entry) -> Result<CommandResults, Fault> {
+        let period = self.period();
         let results = self.machine.apply_entry(&mut self.rows, txn, entry, &mut self.position)?;
+        if self.period() > period {
+            self.period_waiter = self.shared.period_waiter.lock().take();
+        }
+
         let history_bytes = mem::take(&mut self.rows.history_bytes);
         self.shared.history_bytes.fetch_add(history_bytes, Ordering::Relaxed);
         self.shared.replay.push(entry);
         self.shared.work.advance();
         Ok(results)
+    }
+
+    fn period(&self) -> u128 {
+        u128::from(self.machine.time.millis()) / PERIOD.as_millis()
     }
 
     /// Publishes the applied entries. With `ends_layer`, also starts their checkpoint.
@@ -359,7 +372,7 @@ impl StateWorker {
     }
 
     /// Publishes the state machine's effects first, and then the position (G3).
-    fn publish(&self) {
+    fn publish(&mut self) {
         if let Some(meta) = &self.machine.meta {
             meta.publish();
         }
@@ -368,6 +381,12 @@ impl StateWorker {
         self.shared.prepared.lock().take_if(|prepared| prepared.position.last <= last);
         let group_time_ms = self.machine.time.millis();
         self.shared.applied.send_replace(Applied { last, group_time_ms });
+
+        if let Some(waiter) = self.period_waiter.take()
+            && let Ok(view) = self.shared.gate.view()
+        {
+            let _timed_out = waiter.send(view);
+        }
     }
 
     fn close(&mut self) -> Result<(), Fault> {

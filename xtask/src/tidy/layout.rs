@@ -46,6 +46,7 @@ const LAYERED: &[Layered] = &[
             "replication",
             "snapshot",
             "request",
+            "comparison",
             "membership",
             "repair",
             "supervisor",
@@ -54,8 +55,8 @@ const LAYERED: &[Layered] = &[
     Layered {
         source: "state/src/",
         layers: &[
-            "overlay", "format", "rows", "read", "dedup", "data", "meta", "machine", "files",
-            "snapshot", "store", "inspect",
+            "overlay", "format", "rows", "read", "dedup", "data", "meta", "machine", "digest",
+            "files", "snapshot", "store", "inspect",
         ],
     },
     Layered {
