@@ -9,6 +9,7 @@
 mod auth;
 mod certificates;
 mod diagnostics;
+mod divergence;
 mod placement;
 mod plaintext;
 mod problem;

@@ -136,6 +136,13 @@ pub struct Diagnostics {
     /// The damage that the node has found in the last 24 hours, and any that it still repairs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repairs: Vec<Repair>,
+    /// How each replica on this node compares with the group's voters, by group id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Comparison>"))]
+    pub comparisons: BTreeMap<u32, Comparison>,
+    /// The folders in which the node keeps acknowledged writes that their group may have lost.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost_writes: BTreeSet<String>,
     /// The certificates in use that have expired, or do so within 14 days.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expiring_certificates: Vec<ExpiringCertificate>,
@@ -169,6 +176,20 @@ pub struct Repair {
     pub found_ms: u64,
     /// Whether the node has recovered from it.
     pub finished: bool,
+}
+
+/// The result of comparing a replica with the other voters of its group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// How long ago the replica was last equal to all voters that responded, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub equal_age_ms: Option<u64>,
+    /// The nodes and the parts of the state that differ, if any do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub difference: Option<String>,
 }
 
 /// The period that [`Diagnostics::recent_elections`] covers.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
-use super::{certificates, placement, stalls, upgrade};
+use super::{certificates, divergence, placement, stalls, upgrade};
 use crate::auth::audit::time_text;
 use crate::cluster::{GroupState, NodeState, Role, Warning, WarningCode};
 use crate::majority;
@@ -59,6 +59,7 @@ impl ClusterProblem {
 pub fn problems(report: &Report) -> Vec<ClusterProblem> {
     let mut problems = Vec::new();
     cluster(report, &mut problems);
+    problems.extend(divergence::problems(report));
     for group in &report.groups {
         leadership(group, report, &mut problems);
     }

@@ -63,6 +63,9 @@ pub struct Report {
     /// The nodes that the cluster rejects, because their release does not support its version.
     #[serde(skip)]
     pub obsolete_nodes: BTreeSet<String>,
+    /// The nodes that keep writes which their group may have lost, each with the folder.
+    #[serde(skip)]
+    pub lost_writes: BTreeSet<(String, String)>,
     /// The cluster's settings, if a node reports them.
     pub settings: Option<ClusterSettings>,
     /// The steps that remain until every replica is placed correctly.
@@ -193,6 +196,12 @@ pub struct GroupHealth {
     pub spare: Option<usize>,
     /// The highest number of recent leader changes that any node has seen.
     pub recent_elections: u32,
+    /// How long ago the replicas were last found equal, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub equal_age_ms: Option<u64>,
+    /// How the replicas differ, if they do.
+    #[serde(skip)]
+    pub difference: Option<String>,
 }
 
 /// A replica of a group.
@@ -222,6 +231,7 @@ impl Report {
         report.add_stalls(&responses);
         report.add_placement(&responses);
         report.add_upgrade(&responses);
+        report.add_divergence(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
     }

@@ -1,4 +1,5 @@
-//! Tests what a report says about zones, spare nodes, dedicated groups, stalls and upgrades.
+//! Tests what a report says about zones, spare nodes, dedicated groups, stalls, upgrades and
+//! replicas that differ.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::cluster::{Group, Node, NodeState, OpenUpgrade, Overview, Replica, Role};
 use crate::stall::{Stage, Stall};
-use crate::status::{Diagnostics, GroupStatus, NodeStatus, Status};
+use crate::status::{Comparison, Diagnostics, GroupStatus, NodeStatus, Status};
 use crate::{GroupId, NodeId, version};
 
 /// A cluster as node `n0` sees it, which leads the groups 0 and 1.
@@ -271,4 +272,23 @@ fn an_open_upgrade_is_a_notice_with_the_earliest_time_of_any_node() {
     let all = vec![response(0, Some(120_000)), response(1, Some(60_500)), response(2, None)];
     assert!(message(all).contains("back to 0.5.0 until about 1970-01-01T00:01:00"));
     assert!(message(vec![response(1, None)]).contains("until you finish the upgrade"));
+}
+
+#[test]
+fn a_difference_and_lost_writes_are_problems_but_equal_replicas_are_not() {
+    let mut fixture = Fixture::new("---", &[0, 1, 2]);
+    let equal = Comparison { equal_age_ms: Some(12_000), difference: None };
+    fixture.diagnostics.comparisons.insert(1, equal.clone());
+    fixture.assert_quiet();
+    let ages = fixture.report().groups.into_iter().map(|group| group.equal_age_ms);
+    assert_eq!(Vec::from_iter(ages), [None, Some(12_000)]);
+
+    let difference = Some("n0 differs from n1".to_owned());
+    fixture.diagnostics.comparisons.insert(1, Comparison { difference, ..equal });
+    fixture.diagnostics.lost_writes.insert("/data/diverged/lost-writes-1-7".to_owned());
+    let expected = [
+        "acknowledged writes may be lost: a leader lacked entries that n0 had committed",
+        "the replicas of group 1 differ: n0 differs from n1",
+    ];
+    assert_eq!(fixture.problems(), expected);
 }
