@@ -12,13 +12,14 @@
 //! 3. [`group`] is one group's replica, and this node's view of all groups and nodes.
 //! 4. [`node`] is the state that all tasks of one process share. [`progress`] measures whether its
 //!    work advances, and decides when it steps aside.
-//! 5. [`campaign`], [`replication`], [`snapshot`] and [`request`] are the protocols between nodes,
-//!    each with its sender, its receiver and its limits.
+//! 5. [`campaign`], [`replication`], [`snapshot`], [`request`] and `comparison` are the protocols
+//!    between nodes, each with its sender, its receiver and its limits.
 //! 6. [`membership`] bootstraps or joins a cluster, and exchanges hellos with its nodes. [`repair`]
-//!    replaces damaged data.
+//!    replaces damaged and diverged data.
 //! 7. [`supervisor`] starts and stops all of these.
 
 pub mod campaign;
+mod comparison;
 pub mod consensus;
 #[cfg(test)]
 mod fuzz;

@@ -9,6 +9,8 @@ mod admission;
 mod batching;
 pub(crate) mod changes;
 pub(crate) mod commit_demand;
+mod contradiction;
+pub(crate) mod digests;
 mod leadership;
 pub mod link;
 pub mod outbound;
@@ -31,7 +33,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{RwLock, Semaphore, watch};
+use tokio::sync::{RwLock, Semaphore, SetOnce, watch};
 use tokio::time::Instant;
 
 use api::{Content, GroupId, NodeId, Payload, Unavailable};
@@ -41,6 +43,8 @@ use state::{Applied, Store};
 
 use self::changes::LeaderChanges;
 use self::commit_demand::CommitDemand;
+use self::contradiction::Contradiction;
+use self::digests::Digests;
 use self::link::Network;
 use self::outbound::Outbound;
 use self::pacing::Pacing;
@@ -116,6 +120,10 @@ pub struct Group {
     pub(crate) log: LogReader,
     /// Whether the log had entries beyond the first membership when it was opened.
     pub(crate) opened_with_entries: bool,
+    /// The replica's recent digests, and how they compare with those of the others.
+    pub(crate) digests: Digests,
+    /// Set once a leader has contradicted what the replica has committed.
+    pub(crate) contradiction: SetOnce<Contradiction>,
     /// The log's appended bytes when the last snapshot was started.
     snapshot_at_bytes: AtomicU64,
     /// Set before the replica is closed while its node keeps running.
@@ -189,6 +197,8 @@ impl Group {
             shared,
             opened_with_entries: log.flushed_index() > Some(0),
             log,
+            digests: Digests::default(),
+            contradiction: SetOnce::new(),
             snapshot_at_bytes,
             closed: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),

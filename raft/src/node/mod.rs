@@ -7,6 +7,7 @@ pub(crate) mod clean_stop;
 mod etcd_stores;
 mod faults;
 mod foreign;
+pub(crate) mod kept_files;
 mod metrics;
 pub mod options;
 pub(crate) mod repairs;
@@ -98,6 +99,8 @@ pub struct Node {
     pub(crate) behind: Mutex<BTreeSet<GroupId>>,
     /// The replicas that stay closed until their state is replaced. Held only for one change.
     pub(crate) closed_states: Mutex<BTreeMap<GroupId, ClosedState>>,
+    /// The folders that keep writes which may be lost. Held only to read or replace them.
+    lost_writes: Mutex<BTreeSet<String>>,
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
     pub(crate) draining: AtomicBool,
@@ -150,6 +153,7 @@ impl Node {
             reason: watch::Sender::new("starting".to_owned()),
             behind: Mutex::default(),
             closed_states: Mutex::default(),
+            lost_writes: Mutex::default(),
             joining: Mutex::default(),
             draining: AtomicBool::new(false),
             is_asking: AtomicBool::new(false),

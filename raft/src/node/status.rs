@@ -61,6 +61,7 @@ impl Node {
         diagnostics.foreign_nodes = self.foreign.clusters();
         diagnostics.stalls = self.stalls();
         diagnostics.repairs = self.faults.repairs.report(self.wall_ms());
+        diagnostics.lost_writes.clone_from(&self.lost_writes.lock());
         diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);
 
         let Some(cluster) = self.member.get() else { return diagnostics };
@@ -83,6 +84,7 @@ impl Node {
         diagnostics.voters = voters.filter(|(_, sets)| !sets.is_empty()).collect();
 
         for (gid, group) in &view.groups {
+            diagnostics.comparisons.extend(group.digests.report().map(|found| (gid.0, found)));
             if !group.has_second_copy()
                 && api::majority::ids(view.voters(*gid)).iter().eq([&cluster.me])
             {

@@ -13,6 +13,7 @@
 //! * S3: data is deleted before its replacement is verified only if its groups have just committed
 //!   a new entry without this node.
 
+pub(crate) mod diverged;
 pub(crate) mod log;
 pub(crate) mod overgrown;
 pub mod state;

@@ -1,7 +1,9 @@
 //! Rebuilds the state of one closed replica, while the node's other replicas run.
 //!
 //! The replica keeps its log and its vote, so it stays the same voter. Any other replica can be the
-//! source, with or without a majority, because a state holds only committed entries.
+//! source, with or without a majority, because a state holds only committed entries. A
+//! replica that has [diverged](super::diverged) cannot use its own files, and prefers the majority
+//! that it differed from.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,10 +17,11 @@ use disk::Fault;
 use state::{OpenError, OpenOptions, Repair};
 
 use super::{RETRY_PAUSE, works_without_this_node};
+use crate::consensus::LeaderId;
 use crate::group::view::Cluster;
 use crate::host::storage::blocking;
-use crate::node::repairs::Part;
-use crate::node::{ClosedState, Node};
+use crate::node::repairs::{DivergedState, Divergence, Part};
+use crate::node::{ClosedState, Node, kept_files};
 use crate::snapshot::{self, Wanted};
 
 /// A snapshot is assumed to need this many times its size, with its unpacked file.
@@ -88,6 +91,7 @@ pub(crate) struct StateRepair<'a> {
     files: Arc<Repair>,
     /// The sources whose last copy could not be installed.
     suspects: BTreeSet<NodeId>,
+    diverged: Option<DivergedState>,
 }
 
 impl<'a> StateRepair<'a> {
@@ -99,13 +103,14 @@ impl<'a> StateRepair<'a> {
     ) -> Result<Self, Fault> {
         let gid = options.group;
         let files = blocking(move || Repair::begin(&folder, options)).await?;
-        Ok(Self { node, cluster, gid, files: Arc::new(files), suspects: BTreeSet::new() })
+        let diverged = node.faults.repairs.divergence_of(gid);
+        Ok(Self { node, cluster, gid, files: Arc::new(files), suspects: BTreeSet::new(), diverged })
     }
 
     /// Returns once the state can be opened. One without `damage` may stay as it is.
     pub(crate) async fn run(mut self, damage: Option<String>) -> Result<(), RepairError> {
         let gid = self.gid;
-        if damage.is_some() && self.use_own_copy().await? {
+        if damage.is_some() && self.diverged.is_none() && self.use_own_copy().await? {
             return Ok(());
         }
 
@@ -159,7 +164,18 @@ impl<'a> StateRepair<'a> {
         let mut sources: Vec<_> = self.cluster.view().holders(self.gid).into_iter().collect();
         sources.retain(|id| *id != self.cluster.me);
         sources.sort_by_key(|id| Some(*id) != leader);
+
+        // If the whole majority has left the group since, the replicas that took its place count.
+        if let Some(Divergence::Outvoted { majority }) = self.divergence()
+            && sources.iter().any(|id| majority.contains(id))
+        {
+            sources.retain(|id| majority.contains(id));
+        }
         sources
+    }
+
+    fn divergence(&self) -> Option<Divergence> {
+        self.diverged.as_ref().map(|state| state.divergence.clone())
     }
 
     /// Tries one source after another. The error names the failure of each.
@@ -199,7 +215,15 @@ impl<'a> StateRepair<'a> {
         let received = snapshot::receive(&incoming.path(), header.bytes, chunks).await;
         received.map_err(|status| status.message().to_owned())?;
 
-        let installed = self.on_disk(move |files| files.install(incoming)).await;
+        let divergence = self.divergence();
+        let install = move |files: &Repair| match divergence {
+            None => files.install(incoming),
+            Some(Divergence::Outvoted { .. }) => files.install_over_diverged(incoming, None),
+            Some(Divergence::Contradicted { term, leader }) => {
+                files.install_over_diverged(incoming, Some(LeaderId { term, node_id: leader }))
+            }
+        };
+        let installed = self.on_disk(install).await;
         if installed.as_ref().is_err_and(|bad| !matches!(bad, state::BadSnapshot::Fault(_))) {
             self.suspects.insert(source);
         }
@@ -218,6 +242,12 @@ impl<'a> StateRepair<'a> {
         if needed_bytes > free_bytes + self.on_disk(Repair::file_bytes).await {
             return Err("its copy does not fit on this node's disk".to_owned());
         }
+        let kept =
+            self.diverged.as_ref().map(|state| kept_files::folder(&self.node.options.data, state));
+        let may_lose_writes = self.divergence().is_some_and(|found| found.may_lose_writes());
+        if let Some(kept) = kept.as_ref().filter(|kept| may_lose_writes && kept.exists()) {
+            return Err(format!("its copy does not fit beside {}", kept.display()));
+        }
         if !works_without_this_node(self.cluster, self.gid).await {
             return Err(
                 "its copy fits only in place of the old state, which stays until the group \
@@ -225,7 +255,13 @@ impl<'a> StateRepair<'a> {
                     .to_owned(),
             );
         }
-        self.on_disk(Repair::discard).await.map_err(|fault| fault.to_string())
+
+        let discard = move |files: &Repair| {
+            // The kept files are links to the old state, and would keep its space.
+            kept.iter().try_for_each(|folder| disk::file::remove_folder(folder))?;
+            files.discard()
+        };
+        self.on_disk(discard).await.map_err(|fault| fault.to_string())
     }
 
     /// Shows the progress in the readiness checks, and logs it if it has changed.

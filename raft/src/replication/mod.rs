@@ -299,10 +299,15 @@ async fn open(
         Ok(_) | Err(_) => None,
     });
 
-    // The stream also ends when the group is closed.
+    // The stream also ends when the group is closed, or if the leader contradicts it.
     let gid = group.gid;
-    let is_open = move || groups.cluster().is_some_and(|cluster| cluster.group(gid).is_ok());
-    let taken = move |request: &Option<_>| ready(request.is_some() && is_open());
+    let is_accepted = move |request: &AppendEntriesRequest<Types>| {
+        let group = groups.cluster().and_then(|cluster| cluster.group(gid).ok());
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let ids = entries.chain(request.prev_log_id).chain(request.leader_commit);
+        group.is_some_and(|group| group.accepts_history(&request.vote, ids))
+    };
+    let taken = move |request: &Option<_>| ready(request.as_ref().is_some_and(&is_accepted));
     let whole = while_space_lasts(requests.take_while(taken).filter_map(ready), &group);
 
     let full = Arc::downgrade(&group);

@@ -182,6 +182,9 @@ async fn arrive(
         accept(group, header.file).await?
     };
     CrashPoint::SnapshotAccepted.reached();
+    if !group.accepts_history(&vote, snapshot.meta.last_log_id.into_iter()) {
+        return Err(Status::data_loss("the leader lacks entries that this node has committed"));
+    }
     let installed = group.handle.install(vote, snapshot).await;
     let installed = installed.map_err(unavailable)?;
     Ok(peer::SnapshotInstalled { vote: Some(message::vote(&installed.vote)) })

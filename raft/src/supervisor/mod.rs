@@ -3,6 +3,7 @@
 //! A node first listens for peers, and then bootstraps or joins its cluster. Once a majority knows
 //! its directory's generation, it opens its groups.
 
+mod closing;
 mod first_membership;
 mod floor;
 mod network;
@@ -29,7 +30,7 @@ use crate::group::view::{Cluster, View};
 use crate::identity::Adopted;
 use crate::membership::{bootstrap, gossip};
 use crate::node::repairs::Part;
-use crate::node::{Fatal, Node, scrubber, sizes};
+use crate::node::{Fatal, Node, kept_files, scrubber, sizes};
 use crate::progress::{self, probes};
 use crate::repair;
 use crate::request::remote;
@@ -132,6 +133,11 @@ impl Node {
 
         let (may_start, mut known) = watch::channel(false);
         let serve = async {
+            if let Err(error) = repair::diverged::prepare(&self).await {
+                return self.fatal_of(&error.into());
+            }
+            self.spawn(kept_files::watch(Arc::clone(&self)));
+
             known.wait_for(|known| *known).await.expect("the sender outlives this future");
             self.reason.send_replace("opening its data".to_owned());
             if let Err(error) = self.open_all(&cluster, &adopted).await {
@@ -185,6 +191,8 @@ impl Node {
         self.spawn_each(cluster, View::open_groups, |_, cluster, group| {
             survey::run(cluster, group)
         });
+
+        self.spawn_each(cluster, View::open_groups, repair::diverged::watch);
 
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {

@@ -1,12 +1,11 @@
-//! Opens, closes and deletes a node's groups.
+//! Opens a node's log and groups.
 //!
 //! The log is opened first, then each group's state, and then openraft is started on both. If they
 //! do not match, the node fails with advice for the operator before it casts any vote.
 
-use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use failpoints::CrashPoint;
@@ -136,6 +135,9 @@ impl Node {
         for (gid, _) in
             topology.replicas_of(cluster.me).filter(|(_, replica)| replica.phase == Phase::Ready)
         {
+            if self.closed_states.lock().contains_key(&gid) {
+                continue;
+            }
             match open(gid).await {
                 Err(error) if error.is_repairing() => continue,
                 opened => opened?.set_caught_up(),
@@ -201,28 +203,19 @@ impl Node {
     }
 
     async fn open_replica(&self, gid: GroupId, is_verified: bool) -> Result<Arc<Group>, OpenError> {
-        let Opened { cluster, wal, map_bytes, later } = self.opened.get().expect("the log is open");
+        let Opened { cluster, wal, later, .. } = self.opened.get().expect("the log is open");
         if let Ok(group) = cluster.group(gid) {
             return Ok(group);
         }
         self.released(wal, gid).await;
-        let disk = &self.world.disk;
+        self.replace_contradicted(cluster, wal, gid).await?;
+
         let flushed = wal.flushed(gid);
         let may_lack_writes = wal.was_unclean() && gid <= later.0;
         let wal = wal.clone();
         let mut log = blocking(move || wal.group::<Types, _>(gid, Codec)).await?;
-        let watermark = Arc::new(Watermark { flushed, log: log.reader() });
-        let incarnation = self.registry.identity().incarnation;
-        let options = state::OpenOptions {
-            map_bytes: if gid > later.0 { later.1 } else { *map_bytes },
-            is_verified,
-            disk_limits: self.options.storage.disk_limits(),
-            driver: disk.state_driver(),
-            flush: disk.flush(),
-            on_fault: Arc::new(self.faults.reporter()),
-            on_damaged_snapshot: self.faults.snapshot_reporter(gid),
-            ..state::OpenOptions::new(cluster.id, gid, incarnation, disk.boot_id()?, watermark)
-        };
+        let watermark = Arc::new(Watermark { flushed, log: Some(log.reader()) });
+        let options = state::OpenOptions { is_verified, ..self.state_options(gid, watermark)? };
         let store = self.open_state(cluster, options).await?;
         let unusable = |why: io::Error| OpenError::Consensus { group: gid, what: why.to_string() };
         storage::align_log(&mut log, store.position().0).await.map_err(unusable)?;
@@ -258,6 +251,53 @@ impl Node {
         Ok(group)
     }
 
+    fn state_options(
+        &self,
+        gid: GroupId,
+        log: Arc<Watermark>,
+    ) -> Result<state::OpenOptions, Fault> {
+        let Opened { cluster, map_bytes, later, .. } = self.opened.get().expect("the log is open");
+        let disk = &self.world.disk;
+        let incarnation = self.registry.identity().incarnation;
+        Ok(state::OpenOptions {
+            map_bytes: if gid > later.0 { later.1 } else { *map_bytes },
+            disk_limits: self.options.storage.disk_limits(),
+            driver: disk.state_driver(),
+            flush: disk.flush(),
+            on_fault: Arc::new(self.faults.reporter()),
+            on_damaged_snapshot: self.faults.snapshot_reporter(gid),
+            ..state::OpenOptions::new(cluster.id, gid, incarnation, disk.boot_id()?, log)
+        })
+    }
+
+    pub(super) fn state_folder(&self, gid: GroupId) -> PathBuf {
+        self.options.data.join(STATE_FOLDER).join(gid.to_string())
+    }
+
+    /// Replaces the state of a replica that a leader has contradicted, and deletes its log. The
+    /// replica stays a voter, because the new state has every entry that its log shared with the
+    /// group. A crash repeats both steps.
+    async fn replace_contradicted(
+        &self,
+        cluster: &Cluster,
+        wal: &wal::Wal,
+        gid: GroupId,
+    ) -> Result<(), OpenError> {
+        let diverged = self.faults.repairs.divergence_of(gid);
+        let Some(state) = diverged.filter(|state| state.divergence.may_lose_writes()) else {
+            return Ok(());
+        };
+
+        let watermark = Arc::new(Watermark { flushed: wal.flushed(gid), log: None });
+        let options = self.state_options(gid, watermark)?;
+        let repair = StateRepair::new(self, cluster, self.state_folder(gid), options).await?;
+        Box::pin(repair.run(Some(state.cause))).await?;
+
+        let wal = wal.clone();
+        blocking(move || wal.forget(gid)).await?;
+        Ok(repair::state::finish(self, gid).await?)
+    }
+
     /// Opens a group's state. If that finds damage, the next call repairs it first.
     async fn open_state(
         &self,
@@ -265,7 +305,7 @@ impl Node {
         options: state::OpenOptions,
     ) -> Result<state::Store, OpenError> {
         let gid = options.group;
-        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
+        let folder = self.state_folder(gid);
         let closed = self.closed_states.lock().get(&gid).cloned();
         let is_replaced = closed.is_some();
         if let Some(closed) = closed {
@@ -288,7 +328,7 @@ impl Node {
     }
 
     /// Gives each open group its share of the memory budget.
-    fn divide_memory(&self, cluster: &Cluster) {
+    pub(super) fn divide_memory(&self, cluster: &Cluster) {
         for group in cluster.view().groups.values() {
             let share = self.memory_share(cluster, group.gid);
             group.log.keep_in_memory(share.tail_bytes);
@@ -306,99 +346,12 @@ impl Node {
     }
 
     /// Waits until no request holds the closed replica any more.
-    async fn released(&self, wal: &wal::Wal, gid: GroupId) {
+    pub(super) async fn released(&self, wal: &wal::Wal, gid: GroupId) {
         while wal.is_open(gid) {
             let wal = wal.clone();
             blocking(move || wal.drain(gid)).await;
             tokio::time::sleep(self.options.timers.heartbeat).await;
         }
-    }
-
-    /// Durably deletes the state and the log of a closed group. The vote is kept.
-    pub async fn delete_group(&self, gid: GroupId) -> Result<(), OpenError> {
-        let wal = self.opened.get().expect("the log is open").wal.clone();
-        self.released(&wal, gid).await;
-        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
-        blocking(move || {
-            disk::file::remove_folder(&folder)?;
-            CrashPoint::ReplicaStateDeleted.reached();
-            wal.forget(gid)
-        })
-        .await?;
-        repair::state::finish(self, gid).await?;
-        tracing::info!(group = %gid, "deleted a replica that has left its group");
-        CrashPoint::ReplicaDeleted.reached();
-        Ok(())
-    }
-
-    /// Deletes whatever this node has of a group that has ended. The state folder is deleted last,
-    /// because its presence makes the next start retry the deletion.
-    pub async fn delete_ended(&self, gid: GroupId) -> Result<(), OpenError> {
-        let wal = self.opened.get().expect("the log is open").wal.clone();
-        self.released(&wal, gid).await;
-        let folder = self.options.data.join(STATE_FOLDER).join(gid.to_string());
-        blocking(move || {
-            wal.forget(gid)?;
-            CrashPoint::GroupLogDeleted.reached();
-            disk::file::remove_folder(&folder)
-        })
-        .await?;
-        repair::state::finish(self, gid).await?;
-        tracing::info!(group = %gid, "deleted the local data of a group that has ended");
-        Ok(())
-    }
-
-    /// Returns the groups that have a state folder on this node.
-    pub async fn stored_groups(&self) -> Vec<GroupId> {
-        let states = self.options.data.join(STATE_FOLDER);
-        let gid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok().map(GroupId);
-        blocking(move || {
-            states.read_dir().into_iter().flatten().flatten().filter_map(gid).collect()
-        })
-        .await
-    }
-
-    /// Removes a data group from the view and closes it. Its files are kept.
-    ///
-    /// # Panics
-    ///
-    /// If `gid` is the meta group, which stays open as long as the node runs.
-    pub async fn close_group(&self, gid: GroupId) {
-        assert_ne!(gid, GroupId::META, "the view needs the meta group");
-        let Some(cluster) = self.groups.cluster() else { return };
-        let Ok(group) = cluster.group(gid) else { return };
-        cluster.update(|view| {
-            view.groups.remove(&gid);
-        });
-        group.closed.store(true, Ordering::SeqCst);
-        self.behind.lock().remove(&gid);
-        close(&group).await;
-        group.stopped().await;
-        cluster.update(|view| {
-            view.memberships.remove(&gid);
-        });
-        self.divide_memory(&cluster);
-    }
-}
-
-impl Opened {
-    /// Closes the groups, then the log. Returns the groups if all closed without a fault.
-    pub(super) async fn close(&self) -> Option<BTreeSet<GroupId>> {
-        let view = self.cluster.view();
-        let are_clean = futures::future::join_all(view.groups.values().map(close)).await;
-        let gids = view.groups.keys().copied().collect();
-        // The next start must take up the surveys that have not ended (C7).
-        if view.groups.is_empty() || view.groups.values().any(|group| group.survey.is_running()) {
-            self.wal.keep_unclean();
-        }
-        drop(view);
-
-        let wal = self.wal.clone();
-        if let Err(stop) = blocking(move || wal.close()).await {
-            tracing::error!(%stop, "log was not closed cleanly");
-            return None;
-        }
-        (!are_clean.contains(&false)).then_some(gids)
     }
 }
 
@@ -408,14 +361,6 @@ fn awaits_first_replicas(topology: &Topology, node: NodeId) -> bool {
     let registered_at = topology.replica(GroupId::META, node).map(|replica| replica.id);
     let mut replicas = topology.replicas_of(node);
     replicas.any(|(_, replica)| Some(replica.id) == registered_at && replica.phase < Phase::Ready)
-}
-
-/// Closes a group, and returns whether its state had no fault.
-async fn close(group: &Arc<Group>) -> bool {
-    group.handle.shutdown().await;
-    let store = group.store.clone();
-    let closed = blocking(move || store.close()).await;
-    closed.inspect_err(|fault| tracing::error!(%fault, "state was not closed cleanly")).is_ok()
 }
 
 /// Builds openraft's configuration for one group.
@@ -453,7 +398,8 @@ fn config(options: &Options, cluster: ClusterId, gid: GroupId) -> Config {
 /// Tells the state's thread how far the log is durable.
 struct Watermark {
     flushed: wal::Flushed,
-    log: LogReader,
+    /// `None` if the log is about to be deleted, and so need not continue the state.
+    log: Option<LogReader>,
 }
 
 impl state::LogWatermark for Watermark {
@@ -462,6 +408,6 @@ impl state::LogWatermark for Watermark {
     }
 
     fn purged(&self) -> Option<u64> {
-        self.log.purged_index()
+        self.log.as_ref()?.purged_index()
     }
 }

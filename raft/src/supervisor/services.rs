@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tonic::service::Routes;
 
 use api::wire::peer::campaign_server::CampaignServer;
+use api::wire::peer::comparison_server::ComparisonServer;
 use api::wire::peer::founding_server::FoundingServer;
 use api::wire::peer::lookup_server::LookupServer;
 use api::wire::peer::replication_server::ReplicationServer;
@@ -13,6 +14,7 @@ use api::wire::peer::snapshot_server::SnapshotServer;
 use runtime::throttle::Throttle;
 
 use crate::campaign::CampaignService;
+use crate::comparison::ComparisonService;
 use crate::membership::hello::MembershipService;
 use crate::replication::ReplicationService;
 use crate::request::RequestService;
@@ -42,5 +44,6 @@ pub(super) fn add_to(routes: Routes, router: Arc<Router>) -> Routes {
         .add_service(request)
         .add_service(lookup)
         .add_service(snapshot)
+        .add_service(ComparisonServer::new(ComparisonService(groups())))
         .add_service(FoundingServer::new(MembershipService { router, log: Throttle::default() }))
 }

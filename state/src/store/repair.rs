@@ -16,8 +16,9 @@ use failpoints::CrashPoint;
 use super::{OpenOptions, recovery};
 use crate::files::folder::{Folder, Workdir};
 use crate::files::step::Steps;
+use crate::format::membership::LeaderId;
 use crate::snapshot::install::{self, InstallContext, Prepared};
-use crate::snapshot::store::SnapshotStore;
+use crate::snapshot::store::{self, SnapshotStore};
 use crate::snapshot::{BadSnapshot, SnapshotFile};
 
 /// The directory of a closed group. All methods block on the disk.
@@ -113,6 +114,29 @@ impl Repair {
 
     /// Verifies a received state, and then makes it the group's.
     pub fn install(&self, incoming: IncomingState) -> Result<(), BadSnapshot> {
+        Ok(self.replace(&self.verify(incoming)?)?)
+    }
+
+    /// Like [`Self::install`], for a replica that has diverged, and whose snapshots must go too.
+    /// With a `leader`, the received state must have an entry of that leader or of a later one.
+    pub fn install_over_diverged(
+        &self,
+        incoming: IncomingState,
+        leader: Option<LeaderId>,
+    ) -> Result<(), BadSnapshot> {
+        let prepared = self.verify(incoming)?;
+        if prepared.position.last.map(|last| last.leader_id) < leader {
+            let what = "it has no entry of the new leader yet".to_owned();
+            return Err(BadSnapshot::Content { what });
+        }
+
+        for snapshot in store::list(self.folder.path())? {
+            remove_if_present(&snapshot)?;
+        }
+        Ok(self.replace(&prepared)?)
+    }
+
+    fn verify(&self, incoming: IncomingState) -> Result<Prepared, BadSnapshot> {
         let prepared = if incoming.snapshot.is_some() {
             let file = SnapshotFile::open(&incoming.path())?;
             file.verify_size(self.options.snapshot_raw_bytes_max)?;
@@ -125,7 +149,7 @@ impl Repair {
             let what = "it ends before this node's log begins".to_owned();
             return Err(BadSnapshot::Content { what });
         }
-        Ok(self.replace(&prepared)?)
+        Ok(prepared)
     }
 
     /// The marker comes last, because it may be what is damaged. A crash then repeats the repair.

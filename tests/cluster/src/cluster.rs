@@ -416,9 +416,12 @@ impl Drop for Cluster {
 
         self.end_processes();
         let Some(root) = self.root.take() else { return };
-        if std::thread::panicking() {
+        let alarm = self.nodes.iter().find_map(Node::reported_divergence);
+        let false_alarm = alarm.filter(|_| !self.options.may_diverge && !std::thread::panicking());
+        if std::thread::panicking() || false_alarm.is_some() {
             let test = std::thread::current().name().unwrap_or("a test").to_owned();
             eprintln!("{test}: logs and data are kept in {}", root.keep().display());
         }
+        assert_eq!(false_alarm, None, "a node has reported that replicas differ");
     }
 }

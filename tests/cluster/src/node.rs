@@ -300,6 +300,12 @@ impl Node {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Returns the first line of its log that reports a difference between replicas, if any.
+    pub fn reported_divergence(&self) -> Option<String> {
+        let is_report = |line: &&str| line.contains("replicas differ") || line.contains("diverged");
+        self.log().lines().find(is_report).map(str::to_owned)
+    }
+
     /// The last lines of the node's output.
     pub(crate) fn log_tail(&self) -> String {
         const LINES: usize = 5;

@@ -30,6 +30,8 @@ mod dialect;
 #[cfg(test)]
 mod disconnect;
 #[cfg(test)]
+mod divergence;
+#[cfg(test)]
 mod dkv;
 #[cfg(test)]
 mod early;

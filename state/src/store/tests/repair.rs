@@ -91,6 +91,20 @@ fn a_copy_that_is_damaged_or_too_old_replaces_nothing() {
 }
 
 #[test]
+fn a_diverged_state_loses_its_snapshots_to_a_copy_that_has_an_entry_of_the_new_leader() {
+    let fixture = damaged(Some(12), None);
+    let repair = begin(&fixture);
+    let leader = Some(entry(10).log_id.leader_id);
+
+    repair.install_over_diverged(receive_copy(&repair, 9), leader).unwrap_err();
+    assert!(is_untouched(&fixture));
+
+    // The snapshot is ahead of this copy, and would replace it when the state is opened.
+    repair.install_over_diverged(receive_copy(&repair, 10), leader).unwrap();
+    assert_eq!(shown(&fixture.open()), expected(&log_to(10)));
+}
+
+#[test]
 fn a_snapshot_of_an_older_release_repairs_a_state_too() {
     let fixture = damaged(None, Some(9));
     let peer = Fixture::new();

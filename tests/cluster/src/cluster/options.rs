@@ -16,6 +16,7 @@ pub struct Options {
     pub(super) settings: Vec<String>,
     pub(super) bootstrap_flags: Vec<String>,
     pub(super) alone: bool,
+    pub(super) may_diverge: bool,
     pub(super) binary: Option<PathBuf>,
     pub(super) archive: Option<PathBuf>,
 }
@@ -33,6 +34,7 @@ impl Default for Options {
             settings,
             bootstrap_flags,
             alone: false,
+            may_diverge: false,
             binary,
             archive,
         }
@@ -40,6 +42,13 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Allows the nodes to report that their replicas differ, which otherwise fails the test.
+    #[must_use]
+    pub fn may_diverge(mut self) -> Self {
+        self.may_diverge = true;
+        self
+    }
+
     /// Sets the number of initial nodes.
     #[must_use]
     pub fn nodes(mut self, nodes: usize) -> Self {

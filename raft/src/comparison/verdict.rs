@@ -1,0 +1,108 @@
+//! Decides what the digests of a group's replicas at one log index say about one of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::NodeId;
+use api::majority::{self, Voters};
+
+/// The hash of each part of a state, by the part's name.
+pub(super) type Parts = BTreeMap<String, u64>;
+
+/// How a replica differs from others.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Difference {
+    /// The replicas that it differs from.
+    pub(super) nodes: BTreeSet<NodeId>,
+    /// The names of the parts that differ.
+    pub(super) parts: BTreeSet<String>,
+    /// The replicas that agree with each other against it, if they are a majority of the voters.
+    pub(super) majority: Option<BTreeSet<NodeId>>,
+}
+
+/// Returns how `own` differs from the `others`, or `None` if all are equal.
+pub(super) fn difference(
+    own: &Parts,
+    others: &BTreeMap<NodeId, Parts>,
+    voters: &Voters,
+) -> Option<Difference> {
+    let mut factions = BTreeMap::<&Parts, BTreeSet<NodeId>>::new();
+    for (node, other) in others.iter().filter(|(_, other)| *other != own) {
+        factions.entry(other).or_default().insert(*node);
+    }
+    if factions.is_empty() {
+        return None;
+    }
+
+    // An empty part has no hash, so only one side may name it.
+    let mut parts = BTreeSet::new();
+    for other in factions.keys() {
+        let names = own.keys().chain(other.keys());
+        parts.extend(names.filter(|name| own.get(*name) != other.get(*name)).cloned());
+    }
+
+    let nodes = factions.values().flatten().copied().collect();
+    let is_majority = |faction: &BTreeSet<_>| majority::agrees(voters, |id| faction.contains(&id));
+    let majority = factions.into_values().find(is_majority);
+    Some(Difference { nodes, parts, majority })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    fn parts(rows: u64) -> Parts {
+        [("rows".to_owned(), rows), ("shards".to_owned(), 7)].into()
+    }
+
+    /// Compares node 1, whose rows hash to 0, with the nodes from 2 on.
+    fn compare(others: &[u64], voters: &[&[u64]]) -> Option<Difference> {
+        let others = (2..).map(NodeId).zip(others.iter().copied().map(parts)).collect();
+        let voters: Vec<_> = voters.iter().map(|set| nodes(set)).collect();
+        difference(&parts(0), &others, &voters)
+    }
+
+    fn majority(others: &[u64], voters: &[&[u64]]) -> Option<BTreeSet<NodeId>> {
+        compare(others, voters).unwrap().majority
+    }
+
+    #[test]
+    fn equal_replicas_have_no_difference() {
+        assert_eq!(compare(&[0, 0], &[&[1, 2, 3]]), None);
+    }
+
+    #[test]
+    fn a_replica_is_outvoted_only_by_a_majority_that_agrees() {
+        let (three, five) = ([1, 2, 3], [1, 2, 3, 4, 5]);
+        assert_eq!(majority(&[9, 9], &[&three]), Some(nodes(&[2, 3])));
+        assert_eq!(majority(&[9, 8, 9, 9], &[&five]), Some(nodes(&[2, 4, 5])));
+
+        assert_eq!(majority(&[9], &[&three]), None, "one of three is silent");
+        assert_eq!(majority(&[9, 0], &[&three]), None, "the other one is the minority");
+        assert_eq!(majority(&[9, 8], &[&three]), None, "all differ");
+        assert_eq!(majority(&[9, 9], &[&five]), None, "two of five are silent");
+        assert_eq!(majority(&[9], &[&[1, 2]]), None, "two voters");
+    }
+
+    #[test]
+    fn a_joint_membership_needs_both_majorities() {
+        let joint: [&[u64]; 2] = [&[1, 2, 3], &[1, 3, 4]];
+        assert_eq!(majority(&[9, 9, 0], &joint), None);
+        assert_eq!(majority(&[9, 9, 9], &joint), Some(nodes(&[2, 3, 4])));
+    }
+
+    #[test]
+    fn a_difference_names_its_parts_including_those_that_one_side_lacks() {
+        let mut other = parts(9);
+        other.insert("fences".to_owned(), 1);
+        let others = [(NodeId(2), other), (NodeId(3), parts(0))].into();
+
+        let found = difference(&parts(0), &others, &[nodes(&[1, 2, 3])]).unwrap();
+
+        assert_eq!(found.nodes, nodes(&[2]));
+        assert_eq!(Vec::from_iter(found.parts), ["fences", "rows"]);
+    }
+}

@@ -1,0 +1,192 @@
+//! Keeps the old files of replicas that have diverged, in the folder `diverged`.
+//!
+//! Each replica gets a folder that is laid out like a data directory, so that `rdb inspect` reads
+//! it. The node deletes one that only differed when its disk runs low. One that may hold lost writes
+//! stays until an operator moves or deletes it, and health reports it until then.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use disk::Fault;
+use disk::environment::LOCK_FILE;
+use disk::fault::OrFault;
+use disk::file::{remove_folder, rename_durably, sync_directory};
+
+use super::Node;
+use super::repairs::DivergedState;
+use crate::host::storage::{LOG_FOLDER, STATE_FOLDER, blocking};
+
+const FOLDER: &str = "diverged";
+const LOST_WRITES: &str = "lost-writes";
+const OUTVOTED: &str = "outvoted";
+
+/// Where a folder is put together.
+const PARTIAL: &str = "partial";
+
+/// Files that only differed are kept while this many times the reserve is free.
+const RESERVES_FREE_MIN: u64 = 2;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns the folder for a replica's old files.
+pub(crate) fn folder(data: &Path, state: &DivergedState) -> PathBuf {
+    let kind = if state.divergence.may_lose_writes() { LOST_WRITES } else { OUTVOTED };
+    data.join(FOLDER).join(format!("{kind}-{}-{}", state.gid, state.found_ms))
+}
+
+/// Keeps a closed replica's state, unless an earlier start has. If writes may be lost, this also
+/// keeps the log, whose last entries may be acknowledged without being applied. Blocks on the disk.
+pub(crate) fn keep(data: &Path, state: &DivergedState, reserve_bytes: u64) -> Result<(), Fault> {
+    let kept = folder(data, state);
+    if kept.exists() {
+        return Ok(());
+    }
+    let partial = data.join(FOLDER).join(PARTIAL);
+    fs::create_dir_all(data.join(FOLDER)).or_fault("create directory", &partial)?;
+    remove_folder(&partial)?;
+
+    // A link takes no space. It fails if the states are on another file system.
+    let link = |from: &Path, to: &Path| fs::hard_link(from, to).or_else(|_| copy(from, to));
+    let state_folder = Path::new(STATE_FOLDER).join(state.gid.to_string());
+    let linked = duplicate(&data.join(&state_folder), &partial.join(&state_folder), link);
+    if let Err(fault) = linked {
+        return remove_folder(&partial).and(Err(fault));
+    }
+    sync_directory(&partial.join(STATE_FOLDER))?;
+
+    // All groups go on using the log, so it needs a copy.
+    if state.divergence.may_lose_writes() {
+        let copied = duplicate(&data.join(LOG_FOLDER), &partial.join(LOG_FOLDER), copy);
+        if copied.is_err() || disk::machine::space(data)?.free_bytes < reserve_bytes {
+            tracing::warn!(?copied, "no space to keep the log; keeping only the state");
+            remove_folder(&partial.join(LOG_FOLDER))?;
+        }
+    }
+
+    sync_directory(&partial)?;
+    rename_durably(&partial, &kept)?;
+    sync_directory(data)?;
+    tracing::warn!(group = %state.gid, folder = %kept.display(), "kept the replica's old files");
+    Ok(())
+}
+
+/// Makes `to` a folder with the files of `from`.
+fn duplicate(
+    from: &Path,
+    to: &Path,
+    transfer: impl Fn(&Path, &Path) -> std::io::Result<()>,
+) -> Result<(), Fault> {
+    fs::create_dir_all(to).or_fault("create directory", to)?;
+    for entry in fs::read_dir(from).or_fault("list directory", from)? {
+        let entry = entry.or_fault("list directory", from)?;
+        if entry.path().is_file() && entry.file_name() != LOCK_FILE {
+            transfer(&entry.path(), &to.join(entry.file_name())).or_fault("keep file", to)?;
+        }
+    }
+    sync_directory(to)
+}
+
+fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::copy(from, to)?;
+    fs::File::open(to)?.sync_all()
+}
+
+/// Reports the folders with lost writes, and deletes the others if the disk runs low. Returns once
+/// none is left, because only a start adds any.
+pub(crate) async fn watch(node: Arc<Node>) {
+    loop {
+        let space = node.space.metrics();
+        let is_low = space.free_bytes < space.reserve_bytes.saturating_mul(RESERVES_FREE_MIN);
+        let data = node.options.data.clone();
+        let folders = blocking(move || prune(&data, is_low)).await;
+
+        let lost = folders.iter().filter(|path| is_of_kind(path, LOST_WRITES));
+        *node.lost_writes.lock() = lost.map(|path| path.display().to_string()).collect();
+        if folders.is_empty() {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the kept folders. On a low disk, first deletes those that only differed.
+fn prune(data: &Path, is_disk_low: bool) -> BTreeSet<PathBuf> {
+    let entries = fs::read_dir(data.join(FOLDER)).into_iter().flatten().flatten();
+    let mut folders: BTreeSet<_> = entries.map(|entry| entry.path()).collect();
+    folders.retain(|path| {
+        if is_disk_low && is_of_kind(path, OUTVOTED) {
+            tracing::info!(folder = %path.display(), "deleting old files, because the disk is low");
+            return remove_folder(path).is_err();
+        }
+        is_of_kind(path, OUTVOTED) || is_of_kind(path, LOST_WRITES)
+    });
+    folders
+}
+
+fn is_of_kind(folder: &Path, kind: &str) -> bool {
+    folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with(kind))
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{GroupId, NodeId};
+
+    use super::*;
+    use crate::node::repairs::Divergence;
+
+    const CONTRADICTED: Divergence = Divergence::Contradicted { term: 2, leader: NodeId(1) };
+    const OUTVOTED: Divergence = Divergence::Outvoted { majority: BTreeSet::new() };
+
+    fn directory() -> tempfile::TempDir {
+        let data = tempfile::tempdir().unwrap();
+        for name in ["state/1/data.mdb", "state/1/lock.mdb", "replication/journal"] {
+            let path = data.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "old").unwrap();
+        }
+        data
+    }
+
+    fn keep_as(data: &Path, divergence: Divergence, reserve_bytes: u64) -> PathBuf {
+        let state =
+            DivergedState { gid: GroupId(1), cause: String::new(), found_ms: 7, divergence };
+        keep(data, &state, reserve_bytes).unwrap();
+        folder(data, &state)
+    }
+
+    #[test]
+    fn a_second_start_does_not_replace_the_kept_files() {
+        let data = directory();
+        keep_as(data.path(), CONTRADICTED, 0);
+        fs::remove_file(data.path().join("state/1/data.mdb")).unwrap();
+        fs::write(data.path().join("state/1/data.mdb"), "new").unwrap();
+        fs::write(data.path().join("replication/journal"), "new").unwrap();
+
+        let kept = keep_as(data.path(), CONTRADICTED, 0);
+
+        assert_eq!(fs::read(kept.join("state/1/data.mdb")).unwrap(), b"old");
+        assert_eq!(fs::read(kept.join("replication/journal")).unwrap(), b"old");
+        assert!(!kept.join("state/1/lock.mdb").exists());
+    }
+
+    #[test]
+    fn a_log_that_would_take_the_reserve_is_not_kept() {
+        let data = directory();
+        let kept = keep_as(data.path(), CONTRADICTED, u64::MAX);
+        assert!(kept.join("state/1/data.mdb").exists() && !kept.join("replication").exists());
+    }
+
+    #[test]
+    fn a_low_disk_keeps_only_the_files_with_lost_writes() {
+        let data = directory();
+        let lost = keep_as(data.path(), CONTRADICTED, 0);
+        let outvoted = keep_as(data.path(), OUTVOTED, 0);
+        assert_eq!(prune(data.path(), false), [lost.clone(), outvoted.clone()].into());
+
+        assert_eq!(prune(data.path(), true), [lost].into());
+        assert!(!outvoted.exists() && data.path().join("state/1/data.mdb").exists());
+    }
+}

@@ -1,0 +1,112 @@
+//! Closes and deletes a node's groups.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use failpoints::CrashPoint;
+
+use api::GroupId;
+
+use super::opening::OpenError;
+use crate::group::Group;
+use crate::host::storage::{STATE_FOLDER, blocking};
+use crate::node::{Node, Opened};
+use crate::repair;
+
+impl Node {
+    /// Durably deletes the state and the log of a closed group. The vote is kept.
+    pub async fn delete_group(&self, gid: GroupId) -> Result<(), OpenError> {
+        let wal = self.opened.get().expect("the log is open").wal.clone();
+        self.released(&wal, gid).await;
+        let folder = self.state_folder(gid);
+        blocking(move || {
+            disk::file::remove_folder(&folder)?;
+            CrashPoint::ReplicaStateDeleted.reached();
+            wal.forget(gid)
+        })
+        .await?;
+        repair::state::finish(self, gid).await?;
+        tracing::info!(group = %gid, "deleted a replica that has left its group");
+        CrashPoint::ReplicaDeleted.reached();
+        Ok(())
+    }
+
+    /// Deletes whatever this node has of a group that has ended. The state folder is deleted last,
+    /// because its presence makes the next start retry the deletion.
+    pub async fn delete_ended(&self, gid: GroupId) -> Result<(), OpenError> {
+        let wal = self.opened.get().expect("the log is open").wal.clone();
+        self.released(&wal, gid).await;
+        let folder = self.state_folder(gid);
+        blocking(move || {
+            wal.forget(gid)?;
+            CrashPoint::GroupLogDeleted.reached();
+            disk::file::remove_folder(&folder)
+        })
+        .await?;
+        repair::state::finish(self, gid).await?;
+        tracing::info!(group = %gid, "deleted the local data of a group that has ended");
+        Ok(())
+    }
+
+    /// Returns the groups that have a state folder on this node.
+    pub async fn stored_groups(&self) -> Vec<GroupId> {
+        let states = self.options.data.join(STATE_FOLDER);
+        let gid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok().map(GroupId);
+        blocking(move || {
+            states.read_dir().into_iter().flatten().flatten().filter_map(gid).collect()
+        })
+        .await
+    }
+
+    /// Removes a data group from the view and closes it. Its files are kept.
+    ///
+    /// # Panics
+    ///
+    /// If `gid` is the meta group, which stays open as long as the node runs.
+    pub async fn close_group(&self, gid: GroupId) {
+        assert_ne!(gid, GroupId::META, "the view needs the meta group");
+        let Some(cluster) = self.groups.cluster() else { return };
+        let Ok(group) = cluster.group(gid) else { return };
+        cluster.update(|view| {
+            view.groups.remove(&gid);
+        });
+        group.closed.store(true, Ordering::SeqCst);
+        self.behind.lock().remove(&gid);
+        close(&group).await;
+        group.stopped().await;
+        cluster.update(|view| {
+            view.memberships.remove(&gid);
+        });
+        self.divide_memory(&cluster);
+    }
+}
+
+impl Opened {
+    /// Closes the groups, then the log. Returns the groups if all closed without a fault.
+    pub(super) async fn close(&self) -> Option<BTreeSet<GroupId>> {
+        let view = self.cluster.view();
+        let are_clean = futures::future::join_all(view.groups.values().map(close)).await;
+        let gids = view.groups.keys().copied().collect();
+        // The next start must take up the surveys that have not ended (C7).
+        if view.groups.is_empty() || view.groups.values().any(|group| group.survey.is_running()) {
+            self.wal.keep_unclean();
+        }
+        drop(view);
+
+        let wal = self.wal.clone();
+        if let Err(stop) = blocking(move || wal.close()).await {
+            tracing::error!(%stop, "log was not closed cleanly");
+            return None;
+        }
+        (!are_clean.contains(&false)).then_some(gids)
+    }
+}
+
+/// Closes a group, and returns whether its state had no fault.
+async fn close(group: &Arc<Group>) -> bool {
+    group.handle.shutdown().await;
+    let store = group.store.clone();
+    let closed = blocking(move || store.close()).await;
+    closed.inspect_err(|fault| tracing::error!(%fault, "state was not closed cleanly")).is_ok()
+}

@@ -1,0 +1,156 @@
+//! Tests that nodes find replicas that differ, and replace them only from a majority.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::Value;
+use tests::deadline::until;
+use tests::replicas::{self, wait_for_checkpoints};
+use tests::scrape::scrape;
+use tests::{Cluster, Command, Node, Options};
+
+const WAIT_MAX: Duration = Duration::from_secs(120);
+
+async fn start() -> Cluster {
+    let cluster = Cluster::start_with(Options::default().nodes(3).groups(1).may_diverge()).await;
+    cluster.node(0).client.ok(&Command::put_key("rows", "first", "v")).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+    cluster
+}
+
+async fn health(node: &Node) -> Result<String, String> {
+    Ok(node.client.page("/v1/health").await.map_err(|none| none.why)?.text())
+}
+
+async fn wait_for_health(node: &Node, words: &str) {
+    until(words, WAIT_MAX, async || {
+        let health = health(node).await?;
+        health.contains(words).then_some(()).ok_or(health)
+    })
+    .await;
+}
+
+/// Waits until the cluster is healthy, and every node has found both groups equal.
+async fn wait_until_equal(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        until("equal replicas", WAIT_MAX, async || {
+            let page = node.client.page("/v1/status").await.map_err(|none| none.why)?.text();
+            let status: Value = serde_json::from_str(&page).map_err(|error| error.to_string())?;
+            let is_equal = |gid| {
+                let comparison = &status["comparisons"][gid];
+                comparison["equal_age_ms"].is_u64() && comparison["difference"].is_null()
+            };
+            (is_equal("0") && is_equal("1")).then_some(()).ok_or(page)
+        })
+        .await;
+    }
+    wait_for_health(cluster.node(0), r#""summary":"healthy"#).await;
+}
+
+fn kept_folders(node: &Node) -> Vec<PathBuf> {
+    let entries = fs::read_dir(node.data.join("diverged")).into_iter().flatten();
+    entries.map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Makes the node apply some writes to `collection` with a bug, and then restarts it without that.
+/// A new collection also changes the meta group.
+async fn apply_differently(cluster: &Cluster, node: &Node, collection: &str) {
+    node.terminate();
+    node.start_through(&["env".to_owned(), "RDB_INJECTED_BUG=clock-in-apply".to_owned()]);
+    node.wait_ready(WAIT_MAX).await;
+    cluster.rdbctl_eventually(&format!("put {collection} expiring v --ttl 1h")).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+    node.terminate();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_applied_differently_is_replaced_but_not_from_its_own_snapshot() {
+    let cluster = start().await;
+    let odd = cluster.node(2);
+    apply_differently(&cluster, odd, "others").await;
+    odd.start_ready(WAIT_MAX).await;
+    cluster.shell("rdbctl snapshot").ok();
+
+    wait_for_health(
+        cluster.node(0),
+        &format!("{} has repaired damage to the state of group 1", odd.name),
+    )
+    .await;
+
+    wait_until_equal(&cluster).await;
+    replicas::compare(&cluster).await;
+    let kept = kept_folders(odd);
+    assert!(kept.iter().any(|folder| folder.join("state/1/data.mdb").exists()), "{kept:?}");
+    assert!(cluster.nodes[..2].iter().all(|node| kept_folders(node).is_empty()));
+
+    let status = cluster.shell("rdbctl status");
+    assert!(status.out.contains("EQUAL") && status.out.contains("s ago"), "{}", status.out);
+    let metrics = scrape(odd).await;
+    assert_eq!(metrics.value(r#"rdb_replicas_differ{group="1"}"#), 0.0);
+    assert!(metrics.value(r#"rdb_replicas_equal_age_seconds{group="1"}"#) > 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_replicas_that_differ_keep_their_data_until_the_third_returns() {
+    let cluster = start().await;
+    let [sound, down, odd] = [0, 1, 2].map(|index| cluster.node(index));
+    apply_differently(&cluster, odd, "rows").await;
+    down.terminate();
+    odd.start();
+
+    wait_for_health(sound, "the replicas of group 1 differ").await;
+    assert!(health(sound).await.unwrap().contains("in: rows"));
+    assert!(kept_folders(sound).is_empty() && kept_folders(odd).is_empty());
+
+    down.start();
+    wait_for_health(sound, &format!("{} has repaired damage to the state of group 1", odd.name))
+        .await;
+    wait_until_equal(&cluster).await;
+    assert!(kept_folders(sound).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_released() {
+    let cluster = start().await;
+    let leader = cluster.leader(1).await;
+    let followers: Vec<_> = cluster.nodes.iter().filter(|node| node.name != leader.name).collect();
+    let [forgetful, behind] = followers[..] else { unreachable!() };
+
+    // One follower's disk loses writes that it had synced, and the other never had them.
+    wait_for_checkpoints(forgetful).await;
+    let journal = forgetful.replication().join("journal");
+    let old_journal = fs::read(&journal).unwrap();
+    behind.pause();
+    for number in 0..5 {
+        leader.client.ok(&Command::put_key("rows", &format!("lost-{number}"), "v")).await;
+    }
+    cluster.nodes.iter().for_each(Node::kill);
+    fs::write(&journal, old_journal).unwrap();
+    forgetful.start();
+    behind.start();
+    cluster.rdbctl_eventually("put rows later v").await;
+
+    leader.start();
+    wait_for_health(
+        behind,
+        &format!("{} has repaired damage to the state of group 1", leader.name),
+    )
+    .await;
+    replicas::compare(&cluster).await;
+
+    // The report outlives a restart, and the replica can lead again.
+    leader.kill();
+    leader.start_ready(WAIT_MAX).await;
+    wait_for_health(behind, "acknowledged writes may be lost").await;
+    assert_eq!(scrape(leader).await.value("rdb_lost_writes_folders"), 1.0);
+    forgetful.terminate();
+    cluster.rdbctl_eventually("put rows last v").await;
+    forgetful.start();
+
+    let kept = kept_folders(leader).remove(0);
+    let entries = cluster.shell(&format!("rdb inspect {} log --group 1", kept.display())).ok();
+    assert!(entries.contains("lost-4"), "{entries}");
+    fs::remove_dir_all(kept).unwrap();
+    wait_until_equal(&cluster).await;
+}
