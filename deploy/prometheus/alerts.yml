@@ -321,6 +321,39 @@ groups:
             hours. Run rdbctl status to see the cause, and check its disk and its memory.
           runbook: docs/operations/troubleshooting.md#damaged-data
 
+      - alert: RdbWritesMayBeLost
+        expr: max by (cluster, namespace, service, instance) (rdb_lost_writes_folders) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "Acknowledged writes may be lost"
+          description: >-
+            A leader lacked entries that {{ $labels.instance }} had committed, so a disk has lost
+            synced writes. Run rdbctl status to see where that node keeps them.
+          runbook: docs/operations/troubleshooting.md#acknowledged-writes-may-be-lost
+
+      - alert: RdbReplicasDiffer
+        expr: max by (cluster, namespace, service, group) (rdb_replicas_differ) > 0
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "The replicas of group {{ $labels.group }} differ"
+          description: >-
+            No majority has repaired the difference, so a read may depend on the node. Run rdbctl
+            status to see what differs.
+          runbook: docs/operations/troubleshooting.md#replicas-differ
+
+      - alert: RdbReplicasNotCompared
+        expr: min by (cluster, namespace, service, group) (rdb_replicas_equal_age_seconds) > 900
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The replicas of group {{ $labels.group }} were not found equal for 15 minutes"
+          description: >-
+            They differ, are down, or lag by more than a minute. Run rdbctl status to see which.
+          runbook: docs/operations/troubleshooting.md#replicas-differ
+
       - alert: RdbQuotaNearlyFull
         expr: max by (cluster, namespace, service, collection) (rdb_collection_quota_used_bytes / rdb_collection_quota_bytes) >= 0.8
         for: 5m

@@ -345,6 +345,58 @@ tests:
                 status to see the cause, and check its disk and its memory.
               runbook: docs/operations/troubleshooting.md#damaged-data
 
+  - name: a leader lacks committed entries
+    interval: 15s
+    input_series:
+      - series: 'rdb_lost_writes_folders{instance="n0"}'
+        values: '0x8 1x20'
+    alert_rule_test:
+      - { eval_time: 1m, alertname: RdbWritesMayBeLost }
+      - eval_time: 4m
+        alertname: RdbWritesMayBeLost
+        exp_alerts:
+          - exp_labels: { severity: page, instance: n0 }
+            exp_annotations:
+              summary: "Acknowledged writes may be lost"
+              description: >-
+                A leader lacked entries that n0 had committed, so a disk has lost synced writes. Run
+                rdbctl status to see where that node keeps them.
+              runbook: docs/operations/troubleshooting.md#acknowledged-writes-may-be-lost
+
+  - name: one group repairs a difference, and another has no majority for that
+    interval: 15s
+    input_series:
+      - series: 'rdb_replicas_differ{group="1", instance="n0"}'
+        values: '0x4 1x2 0x80'
+      - series: 'rdb_replicas_equal_age_seconds{group="1", instance="n0"}'
+        values: '15x88'
+      - series: 'rdb_replicas_differ{group="2", instance="n0"}'
+        values: '0x4 1x83'
+      - series: 'rdb_replicas_equal_age_seconds{group="2", instance="n0"}'
+        values: '15+15x88'
+    alert_rule_test:
+      - { eval_time: 2m, alertname: RdbReplicasDiffer }
+      - eval_time: 5m
+        alertname: RdbReplicasDiffer
+        exp_alerts:
+          - exp_labels: { severity: page, group: "2" }
+            exp_annotations:
+              summary: "The replicas of group 2 differ"
+              description: >-
+                No majority has repaired the difference, so a read may depend on the node. Run
+                rdbctl status to see what differs.
+              runbook: docs/operations/troubleshooting.md#replicas-differ
+      - { eval_time: 10m, alertname: RdbReplicasNotCompared }
+      - eval_time: 20m
+        alertname: RdbReplicasNotCompared
+        exp_alerts:
+          - exp_labels: { severity: ticket, group: "2" }
+            exp_annotations:
+              summary: "The replicas of group 2 were not found equal for 15 minutes"
+              description: >-
+                They differ, are down, or lag by more than a minute. Run rdbctl status to see which.
+              runbook: docs/operations/troubleshooting.md#replicas-differ
+
   - name: the disk is slow
     interval: 15s
     input_series:

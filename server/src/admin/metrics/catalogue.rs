@@ -229,6 +229,12 @@ metrics! {
         "When the scrubber finished its last pass, in Unix time; absent before the first.";
     REPAIRS: Gauge "rdb_storage_repairs" ["phase"],
         "Damaged files that the node has found in the last 24 hours, or still repairs.";
+    REPLICAS_EQUAL_AGE: Gauge "rdb_replicas_equal_age_seconds" ["group"],
+        "Time since the replica was last found equal to the other voters; absent before that.";
+    REPLICAS_DIFFER: Gauge "rdb_replicas_differ" ["group"],
+        "Whether the replica differs from another voter; absent until it has been compared.";
+    LOST_WRITES: Gauge "rdb_lost_writes_folders" [],
+        "Folders in which the node keeps acknowledged writes that their group may have lost.";
 
     MEMORY_LIMIT: Gauge "rdb_memory_limit_bytes" [],
         "The memory limit that the node's budgets derive from.";

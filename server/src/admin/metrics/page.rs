@@ -40,6 +40,7 @@ pub(super) fn write(state: &ServerState, format: Format) -> String {
     write_consensus(&mut page, &metrics);
     write_storage(&mut page, &metrics);
     write_repairs(&mut page, &diagnostics);
+    write_comparisons(&mut page, &diagnostics);
     write_memory(&mut page, &state.options.memory);
     write_process(&mut page);
     page.finish()
@@ -72,6 +73,21 @@ fn write_repairs(page: &mut Exposition, diagnostics: &Diagnostics) {
     let mut family = page.family(&metric::REPAIRS);
     family.sample(&["running"], diagnostics.repairs.len() - finished);
     family.sample(&["finished"], finished);
+}
+
+fn write_comparisons(page: &mut Exposition, diagnostics: &Diagnostics) {
+    let mut ages = page.family(&metric::REPLICAS_EQUAL_AGE);
+    for (gid, comparison) in &diagnostics.comparisons {
+        if let Some(age_ms) = comparison.equal_age_ms {
+            ages.sample(&[&gid.to_string()], age_ms as f64 / 1e3);
+        }
+    }
+
+    let mut differ = page.family(&metric::REPLICAS_DIFFER);
+    for (gid, comparison) in &diagnostics.comparisons {
+        differ.sample(&[&gid.to_string()], u8::from(comparison.difference.is_some()));
+    }
+    page.family(&metric::LOST_WRITES).sample(&[], diagnostics.lost_writes.len());
 }
 
 fn write_quotas(page: &mut Exposition, diagnostics: &Diagnostics) {

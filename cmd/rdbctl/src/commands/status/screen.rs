@@ -225,7 +225,11 @@ fn lag(group: &GroupHealth, node: &NodeHealth) -> String {
 pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
     let positions = ["GROUP", "LEADER", "TERM", "COMMITTED", "APPLIED"];
     let extent = ["SHARDS", "REPLICAS", "SIZE", "SNAPSHOT"];
-    let mut table = Table::new(positions.into_iter().chain(extent));
+    // Programs may rely on the number of fields in a plain line.
+    let shows_equal = format == OutputFormat::Table
+        && report.groups.iter().any(|group| group.equal_age_ms.is_some());
+    let equal = shows_equal.then_some("EQUAL");
+    let mut table = Table::new(positions.into_iter().chain(extent).chain(equal));
 
     for group in &report.groups {
         let stays = matches!(group.state, GroupState::Active | GroupState::Unknown);
@@ -242,7 +246,7 @@ pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
             many => format!(", {many} learners"),
         };
 
-        table.add([
+        let cells = [
             gid,
             or_dash(group.leader.clone()),
             or_dash(group.term),
@@ -252,9 +256,14 @@ pub(super) fn group_table(report: &Report, format: OutputFormat) -> Table {
             format!("{up} of {voters}{learners}"),
             state_size(group, format),
             snapshot(group),
-        ]);
+        ];
+        table.add(cells.into_iter().chain(shows_equal.then(|| last_equal(group))));
     }
     table
+}
+
+fn last_equal(group: &GroupHealth) -> String {
+    or_dash(group.equal_age_ms.map(|age_ms| format!("{}s ago", age_ms / 1_000)))
 }
 
 fn state_size(group: &GroupHealth, format: OutputFormat) -> String {
