@@ -6,6 +6,7 @@
 //!
 //! * `state` keeps one replica closed, and rebuilds it from its own snapshot or from a peer.
 //! * `overgrown` closes a replica for that, if its state leaves no space to catch up.
+//! * `diverged` does so for an intact replica that no longer has its group's data.
 //! * `log` keeps all replicas closed, and makes the node join again under a new id.
 //!
 //! # Invariants

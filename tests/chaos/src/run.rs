@@ -267,5 +267,7 @@ pub(crate) fn into_outcome(seed: u64, goal: Goal, testbed: &Testbed) -> RunOutco
     let mut history = History::new(header);
     let mut violations = testbed.context.take_violations();
     violations.append(&mut testbed.context.recorder.move_into(&mut history));
+    // No fault of a run damages data, so such a report is a false alarm or a bug.
+    violations.extend(testbed.hosts.iter().filter_map(|member| member.node.reported_divergence()));
     RunOutcome { history, violations }
 }

@@ -172,10 +172,11 @@ impl<'a> Testbed<'a> {
         let Some(node) = self.nodes.get(n) else { return };
         let Some(why) = node.take_fatal() else { return };
         let how = format!("{why:?}").replace(&self.data, "");
+        let follows_loss = self.has_dropped_writes && how.contains("has diverged");
         let exit = Exit {
             node: node.name.clone(),
             at_ns: nanos(self.sim.elapsed()),
-            explained: node.disk.broke(&how),
+            explained: node.disk.broke(&how) || follows_loss,
             how,
         };
         self.stage.record(Line::Exit(exit));
