@@ -25,7 +25,7 @@ TEXT
 }
 
 main() {
-    local file name mounts=()
+    local file name mounts=() status=0
     case ${1:-} in --help | -h) usage && return ;; esac
     [[ $# -ge 2 && $1 != -* && $1 != rdb_replica_? ]] ||
         fail "expected a file and the surviving nodes" "deploy/recover.sh --help"
@@ -56,13 +56,17 @@ main() {
     # --yes confirms that the old nodes are gone, which `startupDev.sh --restore` enforces.
     run_as_caller --network none "${mounts[@]}" -v "$volume:/tmp" --workdir /tmp \
         -e "RDB_BACKUP_RECIPIENTS=$recipients" \
-        "${RDB_IMAGE:-rdb:dev}" recover "${@/#//}" --only-file --yes --file="${file##*/}"
+        "${RDB_IMAGE:-rdb:dev}" recover "${@/#//}" --only-file --yes --file="${file##*/}" ||
+        status=$?
+    # 22 can mean that damage has made the backup incomplete. That file is still worth keeping.
+    [ "$status" = 0 ] || [ "$status" = 22 ] || exit "$status"
     run_as_caller --network none --log-driver none -v "$volume:/tmp:ro" debian:bookworm-slim \
         cat "/tmp/${file##*/}" >"$scratch"
     mv "$scratch" "$file"
     say "To replace the cluster with it:"
     say "  ./stopDev.sh --move-data && ./startupDev.sh --restore $(printf %q "$file")"
     [ -z "$recipients" ] || say "The file is encrypted, so add --identity with your private key."
+    return "$status"
 }
 
 main "$@"
