@@ -61,7 +61,7 @@ main() {
     # 22 can mean that damage has made the backup incomplete. That file is still worth keeping.
     [ "$status" = 0 ] || [ "$status" = 22 ] || exit "$status"
     run_as_caller --network none --log-driver none -v "$volume:/tmp:ro" debian:bookworm-slim \
-        cat "/tmp/${file##*/}" >"$scratch"
+        cat "/tmp/${file##*/}" >"$scratch" || exit $((status > 0 ? status : 1))
     mv "$scratch" "$file"
     say "To replace the cluster with it:"
     say "  ./stopDev.sh --move-data && ./startupDev.sh --restore $(printf %q "$file")"
