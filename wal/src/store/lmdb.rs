@@ -26,7 +26,6 @@ mod recent;
 mod replay;
 mod sector;
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -89,7 +88,7 @@ impl LmdbStore {
         // a new batch with the same number.
         let last = batches.last + 1;
         let to = Checkpoint { salt, last, journal: JournalState::Formatted };
-        if Journal::is_intact(path, salt, &|file| fs::read(file)) {
+        if Journal::is_intact(path, salt, &disk::device::read)? {
             base.checkpoint(&batches.rows, &[], to)?;
         } else {
             replace_journal(&base, &batches.rows, to)?;
@@ -210,13 +209,13 @@ impl Store for LmdbStore {
         let Some(salt) = self.writing.lock().as_ref().map(|open| open.salt) else {
             return Ok(false);
         };
-        if Journal::is_intact(path, salt, read) {
+        if Journal::is_intact(path, salt, read)? {
             return Ok(false);
         }
 
         // A write may have torn that read, so the verdict needs one during which writes wait.
         let mut writing = self.writing.lock();
-        if Journal::is_intact(path, salt, read) {
+        if Journal::is_intact(path, salt, read)? {
             return Ok(false);
         }
 

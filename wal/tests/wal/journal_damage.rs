@@ -271,7 +271,9 @@ fn a_scrub_replaces_a_damaged_journal_and_loses_nothing() {
     append(&store, 1);
     let inode = || dir.path().join(FILE).metadata().unwrap().ino();
     let unreadable = inode();
-    assert!(store.scrub_journal(&|_| Err(io::Error::other("bad block"))).unwrap());
+    store.scrub_journal(&|_| Err(io::ErrorKind::OutOfMemory.into())).unwrap_err();
+    assert_eq!(inode(), unreadable);
+    assert!(store.scrub_journal(&|_| Err(io::ErrorKind::InvalidData.into())).unwrap());
     assert_ne!(inode(), unreadable);
 
     append(&store, 1);

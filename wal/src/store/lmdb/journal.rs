@@ -18,6 +18,7 @@
 //! The file has a fixed size: two halves of [`HALF_BYTES`].
 
 use std::fs::{self, File};
+use std::io::ErrorKind::{InvalidData, NotFound};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -75,10 +76,21 @@ impl Journal {
     }
 
     /// Whether `read` returns the journal in `directory` with every sector sealed (J4).
-    pub(super) fn is_intact(directory: &Path, salt: u64, read: &ReadFile<'_>) -> bool {
-        let Ok(content) = read(&directory.join(FILE)) else { return false };
+    pub(super) fn is_intact(
+        directory: &Path,
+        salt: u64,
+        read: &ReadFile<'_>,
+    ) -> Result<bool, Fault> {
+        let path = directory.join(FILE);
+        let content = match read(&path) {
+            Ok(content) => content,
+            // The latter is a bad sector. Other errors say nothing about the file.
+            Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(false),
+            Err(error) => return Err(Fault::io("read journal", path, error)),
+        };
+
         let is_sealed = |(number, bytes)| matches!(sector::open(salt, number, bytes), Ok(Some(_)));
-        content.len() == FILE_BYTES && content.chunks(SECTOR_BYTES).enumerate().all(is_sealed)
+        Ok(content.len() == FILE_BYTES && content.chunks(SECTOR_BYTES).enumerate().all(is_sealed))
     }
 
     /// Opens the journal in `directory`, which must be fully checkpointed.
