@@ -34,8 +34,9 @@ pub(super) fn problems(report: &Report) -> Vec<ClusterProblem> {
                 "acknowledged writes may be lost: a leader lacked entries that {node} had committed"
             ),
             format!(
-                "{node} keeps them in {folder}; list them with `rdb inspect FOLDER log`, and then move \
-                 or delete it. Check the other nodes' disks, because one has lost synced writes"
+                "{node} keeps them in {folder}; list them with `rdb inspect FOLDER log`, and then \
+                 move or delete it. Check the other nodes' disks, because one has lost synced \
+                 writes"
             ),
         ));
     }
