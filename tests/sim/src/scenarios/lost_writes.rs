@@ -14,9 +14,9 @@ use crate::scene::{Checked, Scene, ensure};
 pub const ALL: [Scenario; 9] = [
     Scenario::new("lost_writes_full_restart", 3, full_restart)
         .about("After a full restart, the only node that still has a write is elected promptly"),
-    Scenario::new("lost_writes_late_holder", 3, late_holder)
+    Scenario::new("lost_writes_late_holder", 3, lost_writes_late_holder)
         .about("A majority that lacks a write waits for the node that has it"),
-    Scenario::new("lost_writes_on_two_of_five", 5, late_holder)
+    Scenario::new("lost_writes_on_two_of_five", 5, lost_writes_late_holder)
         .about("Four nodes that lack a write wait for the fifth, after two disks dropped it"),
     Scenario::new("lost_writes_beside_a_survivor", 3, beside_a_survivor)
         .about("A node that lost a write does not elect a lagging node that never stopped"),
@@ -26,7 +26,7 @@ pub const ALL: [Scenario; 9] = [
         .about("Health reports the loss if the only node that has a write returns too late"),
     Scenario::new("crash_with_a_silent_voter", 3, silent_voter)
         .about("A majority waits 5 s for a silent voter after a crash, and not after a clean stop"),
-    Scenario::new("crash_with_a_passive_voter", 3, passive_voter).about(
+    Scenario::new("crash_with_a_passive_voter", 3, crash_with_a_passive_voter).about(
         "A voter with the newest log that cannot campaign delays elections, but not for ever",
     ),
     Scenario::new("failover_after_a_crash", 3, failover_after_a_crash)
@@ -123,7 +123,7 @@ fn full_restart(scene: &mut Scene<'_, '_>) -> Checked {
     scene.agree_all().map(drop)
 }
 
-fn late_holder(scene: &mut Scene<'_, '_>) -> Checked {
+fn lost_writes_late_holder(scene: &mut Scene<'_, '_>) -> Checked {
     let Roles { holder, .. } = lose_a_write(scene)?;
     scene.crash_all();
     start(scene, &scene.all_but(&[holder]))?;
@@ -174,7 +174,7 @@ fn silent_voter(scene: &mut Scene<'_, '_>) -> Checked {
 }
 
 /// The former leader has an entry that was never committed, and can open no connection.
-fn passive_voter(scene: &mut Scene<'_, '_>) -> Checked {
+fn crash_with_a_passive_voter(scene: &mut Scene<'_, '_>) -> Checked {
     let passive = scene.leader()?;
     let others = scene.all_but(&[passive]);
     scene.cut(passive);
