@@ -84,12 +84,14 @@ impl Node {
 
 impl Opened {
     /// Closes the groups, then the log. Returns the groups if all closed without a fault.
-    pub(super) async fn close(&self) -> Option<BTreeSet<GroupId>> {
+    pub(super) async fn close(&self, has_closed_replicas: bool) -> Option<BTreeSet<GroupId>> {
         let view = self.cluster.view();
         let are_clean = futures::future::join_all(view.groups.values().map(close)).await;
         let gids = view.groups.keys().copied().collect();
-        // The next start must take up the surveys that have not ended (C7).
-        if view.groups.is_empty() || view.groups.values().any(|group| group.survey.is_running()) {
+
+        // The next start must take up the surveys that have not begun, or not ended (C7).
+        let is_surveying = view.groups.values().any(|group| group.survey.is_running());
+        if is_surveying || has_closed_replicas || view.groups.is_empty() {
             self.wal.keep_unclean();
         }
         drop(view);

@@ -73,8 +73,9 @@ impl Node {
         self.stop.cancel();
         self.groups.0.store(None);
         self.tasks.close();
+        let has_closed_replicas = !self.closed_states.lock().is_empty();
         let closed = match self.opened.get() {
-            Some(opened) => opened.close().await,
+            Some(opened) => opened.close(has_closed_replicas).await,
             None => None,
         };
         self.tasks.wait().await;
