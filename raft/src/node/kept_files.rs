@@ -1,8 +1,8 @@
 //! Keeps the old files of replicas that have diverged, in the folder `diverged`.
 //!
 //! Each replica gets a folder that is laid out like a data directory, so that `rdb inspect` reads
-//! it. The node deletes one that only differed when its disk runs low. One that may hold lost writes
-//! stays until an operator moves or deletes it, and health reports it until then.
+//! it. The node deletes one that only differed when its disk runs low. One that may hold lost
+//! writes stays until an operator moves or deletes it, and health reports it until then.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -39,7 +39,7 @@ pub(crate) fn folder(data: &Path, state: &DivergedState) -> PathBuf {
 
 /// Keeps a closed replica's state, unless an earlier start has. If writes may be lost, this also
 /// keeps the log, whose last entries may be acknowledged without being applied. Blocks on the disk.
-pub(crate) fn keep(data: &Path, state: &DivergedState, reserve_bytes: u64) -> Result<(), Fault> {
+pub(crate) fn keep(data: &Path, state: &DivergedState) -> Result<(), Fault> {
     let kept = folder(data, state);
     if kept.exists() {
         return Ok(());
@@ -48,29 +48,27 @@ pub(crate) fn keep(data: &Path, state: &DivergedState, reserve_bytes: u64) -> Re
     fs::create_dir_all(data.join(FOLDER)).or_fault("create directory", &partial)?;
     remove_folder(&partial)?;
 
-    // A link takes no space. It fails if the states are on another file system.
-    let link = |from: &Path, to: &Path| fs::hard_link(from, to).or_else(|_| copy(from, to));
-    let state_folder = Path::new(STATE_FOLDER).join(state.gid.to_string());
-    let linked = duplicate(&data.join(&state_folder), &partial.join(&state_folder), link);
-    if let Err(fault) = linked {
+    if let Err(fault) = assemble(data, state, &partial) {
         return remove_folder(&partial).and(Err(fault));
     }
-    sync_directory(&partial.join(STATE_FOLDER))?;
-
-    // All groups go on using the log, so it needs a copy.
-    if state.divergence.may_lose_writes() {
-        let copied = duplicate(&data.join(LOG_FOLDER), &partial.join(LOG_FOLDER), copy);
-        if copied.is_err() || disk::machine::space(data)?.free_bytes < reserve_bytes {
-            tracing::warn!(?copied, "no space to keep the log; keeping only the state");
-            remove_folder(&partial.join(LOG_FOLDER))?;
-        }
-    }
-
-    sync_directory(&partial)?;
     rename_durably(&partial, &kept)?;
     sync_directory(data)?;
     tracing::warn!(group = %state.gid, folder = %kept.display(), "kept the replica's old files");
     Ok(())
+}
+
+fn assemble(data: &Path, state: &DivergedState, partial: &Path) -> Result<(), Fault> {
+    // A link takes no space. It fails if the states are on another file system.
+    let link = |from: &Path, to: &Path| fs::hard_link(from, to).or_else(|_| copy(from, to));
+    let state_folder = Path::new(STATE_FOLDER).join(state.gid.to_string());
+    duplicate(&data.join(&state_folder), &partial.join(&state_folder), link)?;
+    sync_directory(&partial.join(STATE_FOLDER))?;
+
+    // All groups go on using the log, so it needs a copy.
+    if state.divergence.may_lose_writes() {
+        duplicate(&data.join(LOG_FOLDER), &partial.join(LOG_FOLDER), copy)?;
+    }
+    sync_directory(partial)
 }
 
 /// Makes `to` a folder with the files of `from`.
@@ -97,19 +95,21 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
 /// Reports the folders with lost writes, and deletes the others if the disk runs low. Returns once
 /// none is left, because only a start adds any.
 pub(crate) async fn watch(node: Arc<Node>) {
-    loop {
-        let space = node.space.metrics();
-        let is_low = space.free_bytes < space.reserve_bytes.saturating_mul(RESERVES_FREE_MIN);
-        let data = node.options.data.clone();
-        let folders = blocking(move || prune(&data, is_low)).await;
-
-        let lost = folders.iter().filter(|path| is_of_kind(path, LOST_WRITES));
-        *node.lost_writes.lock() = lost.map(|path| path.display().to_string()).collect();
-        if folders.is_empty() {
-            return;
-        }
+    while refresh(&node).await {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Runs one round of [`watch`], and returns whether a folder is left.
+pub(crate) async fn refresh(node: &Node) -> bool {
+    let space = node.space.metrics();
+    let is_low = space.free_bytes < space.reserve_bytes.saturating_mul(RESERVES_FREE_MIN);
+    let data = node.options.data.clone();
+    let folders = blocking(move || prune(&data, is_low)).await;
+
+    let lost = folders.iter().filter(|path| is_of_kind(path, LOST_WRITES));
+    *node.lost_writes.lock() = lost.map(|path| path.display().to_string()).collect();
+    !folders.is_empty()
 }
 
 /// Returns the kept folders. On a low disk, first deletes those that only differed.
@@ -150,22 +150,25 @@ mod tests {
         data
     }
 
-    fn keep_as(data: &Path, divergence: Divergence, reserve_bytes: u64) -> PathBuf {
-        let state =
-            DivergedState { gid: GroupId(1), cause: String::new(), found_ms: 7, divergence };
-        keep(data, &state, reserve_bytes).unwrap();
+    fn diverged(divergence: Divergence) -> DivergedState {
+        DivergedState { gid: GroupId(1), cause: String::new(), found_ms: 7, divergence }
+    }
+
+    fn keep_as(data: &Path, divergence: Divergence) -> PathBuf {
+        let state = diverged(divergence);
+        keep(data, &state).unwrap();
         folder(data, &state)
     }
 
     #[test]
     fn a_second_start_does_not_replace_the_kept_files() {
         let data = directory();
-        keep_as(data.path(), CONTRADICTED, 0);
+        keep_as(data.path(), CONTRADICTED);
         fs::remove_file(data.path().join("state/1/data.mdb")).unwrap();
         fs::write(data.path().join("state/1/data.mdb"), "new").unwrap();
         fs::write(data.path().join("replication/journal"), "new").unwrap();
 
-        let kept = keep_as(data.path(), CONTRADICTED, 0);
+        let kept = keep_as(data.path(), CONTRADICTED);
 
         assert_eq!(fs::read(kept.join("state/1/data.mdb")).unwrap(), b"old");
         assert_eq!(fs::read(kept.join("replication/journal")).unwrap(), b"old");
@@ -173,17 +176,20 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_would_take_the_reserve_is_not_kept() {
+    fn lost_writes_are_not_kept_without_their_log() {
         let data = directory();
-        let kept = keep_as(data.path(), CONTRADICTED, u64::MAX);
-        assert!(kept.join("state/1/data.mdb").exists() && !kept.join("replication").exists());
+        fs::remove_dir_all(data.path().join(LOG_FOLDER)).unwrap();
+
+        keep(data.path(), &diverged(CONTRADICTED)).unwrap_err();
+
+        assert_eq!(fs::read_dir(data.path().join(FOLDER)).unwrap().count(), 0);
     }
 
     #[test]
     fn a_low_disk_keeps_only_the_files_with_lost_writes() {
         let data = directory();
-        let lost = keep_as(data.path(), CONTRADICTED, 0);
-        let outvoted = keep_as(data.path(), OUTVOTED, 0);
+        let lost = keep_as(data.path(), CONTRADICTED);
+        let outvoted = keep_as(data.path(), OUTVOTED);
         assert_eq!(prune(data.path(), false), [lost.clone(), outvoted.clone()].into());
 
         assert_eq!(prune(data.path(), true), [lost].into());

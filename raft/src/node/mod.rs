@@ -55,6 +55,7 @@ use crate::transport::report::ProgressReport;
 
 pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
+pub use repairs::outvoted_groups;
 
 /// How long a node avoids leading groups after it has given one up for being slow or stalled.
 const SLOW_KEPT: Duration = Duration::from_secs(600);

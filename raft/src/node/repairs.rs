@@ -65,7 +65,7 @@ impl fmt::Display for Part {
 pub(crate) enum Divergence {
     /// Its state differs from that of these voters. Its log is still good.
     Outvoted { majority: BTreeSet<NodeId> },
-    /// The leader of this term lacks entries that it has committed, so its log must go too.
+    /// A later leader lacks a committed entry of this leader and term, so its log must go too.
     Contradicted { term: u64, leader: NodeId },
 }
 
@@ -144,7 +144,7 @@ impl Repairs {
         self.add(Record { part, cause, found_ms: now_ms, finished: false, divergence: None })
     }
 
-    /// Like [`Self::begin`], for a replica that has diverged.
+    /// Durably records that a replica has diverged, even beyond [the limit](Self::check_limit).
     pub(crate) fn begin_diverged(&self, state: DivergedState) -> Result<(), String> {
         let DivergedState { gid, cause, found_ms, divergence } = state;
         let divergence = Some(divergence);
@@ -158,22 +158,37 @@ impl Repairs {
         }
 
         let now_ms = new.found_ms;
+        let has_diverged = new.divergence.is_some();
         let mut records = self.records.lock().clone();
         records.retain(|record| record.is_recent(now_ms) || !record.finished);
         records.push(new);
-        let counts = |record: &&Record| record.is_recent(now_ms) && record.is_own_fault();
-        if incidents(records.iter().filter(counts)) > INCIDENTS_MAX {
-            return Err(format!(
-                "this is the third damage within 24 hours, so the disk or the memory is probably \
-                 failing. Replace it, or delete {} to allow more repairs",
-                self.path.display()
-            ));
+
+        // A start finds damage again, but would serve a replica that has diverged.
+        if !has_diverged {
+            self.check_limit_of(&records, now_ms)?;
         }
         match self.store(records) {
             // The damage stays, so it is found and recorded again once the disk has space.
             Err(fault) if fault.is_disk_full() => Ok(()),
             stored => stored.map_err(|fault| fault.to_string()),
         }
+    }
+
+    /// Returns an error if more incidents are recorded than may be repaired (S2).
+    pub(crate) fn check_limit(&self, now_ms: u64) -> Result<(), String> {
+        self.check_limit_of(&self.records.lock(), now_ms)
+    }
+
+    fn check_limit_of(&self, records: &[Record], now_ms: u64) -> Result<(), String> {
+        let counts = |record: &&Record| record.is_recent(now_ms) && record.is_own_fault();
+        if incidents(records.iter().filter(counts)) <= INCIDENTS_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "this is the third damage within 24 hours, so the disk or the memory is probably \
+             failing. Replace it, or delete {} to allow more repairs",
+            self.path.display()
+        ))
     }
 
     /// Durably records that the part is sound again, if it was damaged.
@@ -229,6 +244,13 @@ impl Repairs {
         *self.records.lock() = records;
         Ok(())
     }
+}
+
+/// Returns the groups whose replicas in the data directory are known to differ from a majority.
+pub fn outvoted_groups(data: &Path) -> Result<BTreeSet<GroupId>, Fault> {
+    let diverged = Repairs::load(data)?.diverged().into_iter();
+    let outvoted = diverged.filter(|state| !state.divergence.may_lose_writes());
+    Ok(outvoted.map(|state| state.gid).collect())
 }
 
 fn incidents<'r>(records: impl Iterator<Item = &'r Record>) -> usize {
@@ -309,6 +331,21 @@ mod tests {
 
         load().finish(FIRST).unwrap();
         assert_eq!(load().diverged(), []);
+    }
+
+    #[test]
+    fn a_divergence_beyond_the_limit_is_remembered_but_not_repaired() {
+        let data = tempfile::tempdir().unwrap();
+        let load = || Repairs::load(data.path()).unwrap();
+        assert!(repair(data.path(), FIRST, 0) && repair(data.path(), FIRST, 1));
+        let divergence = Divergence::Outvoted { majority: BTreeSet::new() };
+        let state = DivergedState { gid: GroupId(1), cause: "c".into(), found_ms: 2, divergence };
+
+        load().begin_diverged(state).unwrap();
+
+        assert_eq!(outvoted_groups(data.path()).unwrap(), [GroupId(1)].into());
+        assert!(load().check_limit(3).is_err());
+        assert!(load().check_limit(WINDOW_MS).is_ok());
     }
 
     #[test]

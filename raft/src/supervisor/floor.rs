@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::host::storage::OnDiskFloor;
-use crate::node::{Fatal, Node};
+use crate::node::{Fatal, Node, kept_files};
 
 /// How often free space is measured.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,6 +53,7 @@ pub(super) async fn wait_to_open(node: &Node) {
     };
     while node.space.is_below_floor() && !may_open() {
         node.waits_for("waiting for free disk space or inodes".to_owned());
+        kept_files::refresh(node).await;
         sleep(POLL_INTERVAL / 4).await;
     }
 }

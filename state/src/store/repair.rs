@@ -118,15 +118,16 @@ impl Repair {
     }
 
     /// Like [`Self::install`], for a replica that has diverged, and whose snapshots must go too.
-    /// With a `leader`, the received state must have an entry of that leader or of a later one.
+    /// With a `deposed` leader, the received state must have an entry of a later one.
     pub fn install_over_diverged(
         &self,
         incoming: IncomingState,
-        leader: Option<LeaderId>,
+        deposed: Option<LeaderId>,
     ) -> Result<(), BadSnapshot> {
         let prepared = self.verify(incoming)?;
-        if prepared.position.last.map(|last| last.leader_id) < leader {
-            let what = "it has no entry of the new leader yet".to_owned();
+        let last_leader = prepared.position.last.map(|last| last.leader_id);
+        if deposed.is_some() && last_leader <= deposed {
+            let what = "it has no entry of a later leader yet".to_owned();
             return Err(BadSnapshot::Content { what });
         }
 

@@ -91,10 +91,10 @@ fn a_copy_that_is_damaged_or_too_old_replaces_nothing() {
 }
 
 #[test]
-fn a_diverged_state_loses_its_snapshots_to_a_copy_that_has_an_entry_of_the_new_leader() {
+fn a_diverged_state_loses_its_snapshots_to_a_copy_that_has_an_entry_of_a_later_leader() {
     let fixture = damaged(Some(12), None);
     let repair = begin(&fixture);
-    let leader = Some(entry(10).log_id.leader_id);
+    let leader = Some(entry(9).log_id.leader_id);
 
     repair.install_over_diverged(receive_copy(&repair, 9), leader).unwrap_err();
     assert!(is_untouched(&fixture));
