@@ -2,7 +2,7 @@
 //!
 //! Opening a state or a log modifies it, so all work is done on the copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,6 +39,8 @@ pub(super) struct WorkingCopy<'a> {
     pub(super) log: Option<Log>,
     /// The groups of which the survivor has a state or entries, and where their logs end.
     pub(super) ends: BTreeMap<GroupId, End>,
+    /// The groups whose states are intact, but have differed from a majority.
+    outvoted: BTreeSet<GroupId>,
 }
 
 impl<'a> Survivor<'a> {
@@ -70,7 +72,15 @@ impl<'a> Survivor<'a> {
             ends.insert(gid, End::default());
         }
 
-        let mut copy = WorkingCopy { survivor: self, path, output, log: None, ends };
+        let outvoted = raft::node::outvoted_groups(self.directory).unwrap_or_else(|fault| {
+            output.warning(format_args!("{}", fault.without_advice()));
+            BTreeSet::new()
+        });
+        for gid in &outvoted {
+            output.warning(format_args!("the state of group {gid} of {name} has diverged"));
+        }
+
+        let mut copy = WorkingCopy { survivor: self, path, output, log: None, ends, outvoted };
         let warn = |fault: &Fault| {
             let why = fault.without_advice();
             output.warning(format_args!("the log of {name} is damaged: {why}"));
@@ -124,7 +134,8 @@ impl WorkingCopy<'_> {
         what: &str,
         opened: Result<(Store, Damage), OpenError>,
     ) -> Result<Option<Replica>, Fault> {
-        let replayed = opened.and_then(|(store, damage)| {
+        let replayed = opened.and_then(|(store, mut damage)| {
+            damage.is_unreliable |= self.outvoted.contains(&store.group());
             let mut replica = Replica { node: self.survivor.name.clone(), store, damage };
             self.log.iter().try_for_each(|log| replica.replay(log))?;
             Ok(replica)

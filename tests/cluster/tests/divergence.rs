@@ -110,9 +110,9 @@ async fn two_replicas_that_differ_keep_their_data_until_the_third_returns() {
     assert!(kept_folders(sound).is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_released() {
-    let cluster = start().await;
+/// Makes two nodes go on without writes that the third has acknowledged. Returns the third, which
+/// is down, the one that has lost the writes, and the one that never had them.
+async fn lose_writes(cluster: &Cluster) -> [&Node; 3] {
     let leader = cluster.leader(1).await;
     let followers: Vec<_> = cluster.nodes.iter().filter(|node| node.name != leader.name).collect();
     let [forgetful, behind] = followers[..] else { unreachable!() };
@@ -130,6 +130,13 @@ async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_r
     forgetful.start();
     behind.start();
     cluster.rdbctl_eventually("put rows later v").await;
+    [leader, forgetful, behind]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_released() {
+    let cluster = start().await;
+    let [leader, forgetful, behind] = lose_writes(&cluster).await;
 
     leader.start();
     wait_for_health(
@@ -153,4 +160,41 @@ async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_r
     assert!(entries.contains("lost-4"), "{entries}");
     fs::remove_dir_all(kept).unwrap();
     wait_until_equal(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_contradicted_node_restores_a_majority_while_the_third_node_stays_down() {
+    let cluster = start().await;
+    let [leader, forgetful, behind] = lose_writes(&cluster).await;
+    forgetful.client.ok(&Command::get_key("rows", "later")).await;
+    behind.kill();
+
+    // The old leader returns in a term that has no committed entry yet.
+    forgetful.terminate();
+    forgetful.start();
+    leader.start();
+
+    wait_for_health(forgetful, "acknowledged writes may be lost").await;
+    cluster.rdbctl_eventually("put rows last v").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_may_not_be_repaired_is_neither_served_nor_preferred_by_a_recovery() {
+    let options = Options::default().nodes(3).groups(1).set("storage.auto_repair", "false");
+    let mut cluster = Cluster::start_with(options.may_diverge()).await;
+    let odd = cluster.node(0);
+    apply_differently(&cluster, odd, "rows").await;
+
+    // The second start finds only the record of the first.
+    for _ in 0..2 {
+        let ended = odd.run_to_end(&[], WAIT_MAX).await;
+        assert_eq!(ended.code, Some(20), "{}", ended.output);
+        assert!(ended.output.contains("set storage.auto_repair"), "{}", ended.output);
+    }
+    cluster.kill_all();
+
+    let alone = cluster.shell("rdb recover cluster/rdb_replica_0 --dry-run");
+    alone.fails(22, "has diverged");
+    let report = cluster.shell("rdb recover cluster/rdb_replica_? --dry-run").ok();
+    assert!(report.contains("All shards survived"), "{report}");
 }
