@@ -36,7 +36,7 @@ const PASSES_PER_WINDOW: u32 = 5;
 /// The minimum pause between two steps, however short the window is.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// The pause before counting the steps again, if a state was closed or being replaced.
+/// The least time before the steps are counted again.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Scrubs until damage is found. The log or the state reports the fault itself.
@@ -79,12 +79,12 @@ async fn warn_without_direct_io(node: &Node) {
 
 /// Verifies everything once. Returns `None` after a fault.
 async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
-    let pause = pace(node.options.storage.scrub_window, steps(cluster, wal).await?);
+    let mut pacer = Pacer { window: node.options.storage.scrub_window, cluster, wal, pause: None };
 
     let may_repair = node.options.storage.auto_repair;
     let mut pass = if may_repair { LogPass::repairing() } else { LogPass::default() };
     while !pass.is_over() {
-        sleep(pause).await;
+        pacer.wait().await?;
         let wal = wal.clone();
         let (read, next) = blocking::run(move || (wal.scrub(&mut pass), pass)).await.ok()?;
         node.scrubbed.lock().rows += read.ok()?;
@@ -99,7 +99,7 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
     for gid in cluster.gids() {
         let mut pass = state::scrub::Pass::default();
         while !pass.is_over() {
-            sleep(pause).await;
+            pacer.wait().await?;
             let Ok(group) = cluster.group(gid) else { break };
             let store = group.store.clone();
             let (read, next) = blocking::run(move || (store.scrub(&mut pass), pass)).await.ok()?;
@@ -111,6 +111,29 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
         }
     }
     Some(())
+}
+
+/// Spreads the steps of a pass over its share of the window.
+struct Pacer<'a> {
+    window: Duration,
+    cluster: &'a Cluster,
+    wal: &'a wal::Wal,
+    /// The pause between steps, and when it was computed.
+    pause: Option<(Duration, Instant)>,
+}
+
+impl Pacer<'_> {
+    /// Waits for the next step. The steps are counted again and again, because a new node begins
+    /// its first pass before it has any shards.
+    async fn wait(&mut self) -> Option<()> {
+        if self.pause.is_none_or(|(_, computed_at)| computed_at.elapsed() >= RETRY) {
+            let steps = steps(self.cluster, self.wal).await?;
+            self.pause = Some((pace(self.window, steps), Instant::now()));
+        }
+
+        sleep(self.pause?.0).await;
+        Some(())
+    }
 }
 
 /// Estimates the number of steps in a full pass.
