@@ -121,6 +121,11 @@ pub fn inspect_directory(directory: &Path, depth: Depth) -> Result<Report, OpenE
     Ok(Report { directory: directory.to_owned(), marker, environment, snapshots })
 }
 
+/// Returns the marker in a group's directory, if it can be read.
+pub fn marker(directory: &Path) -> Option<Marker> {
+    recovery::read_marker(&Folder::new(directory)).ok().flatten()
+}
+
 /// Inspects one snapshot file, which may be in any directory.
 pub fn inspect_snapshot(path: &Path, depth: Depth) -> SnapshotReport {
     let file = SnapshotFile::open(path);

@@ -40,12 +40,17 @@ impl Remains {
         let mut remains = Self { names, replicas: Vec::new(), losses: Vec::new() };
         let groups: BTreeSet<_> = copies.iter().flat_map(|copy| copy.ends.keys()).collect();
         for gid in groups {
-            remains.add_group(*gid, &copies)?;
+            remains.add_group(*gid, &copies, output)?;
         }
         Ok(remains)
     }
 
-    fn add_group(&mut self, gid: GroupId, copies: &[WorkingCopy<'_>]) -> Result<(), Fault> {
+    fn add_group(
+        &mut self,
+        gid: GroupId,
+        copies: &[WorkingCopy<'_>],
+        output: &dyn RecoveryLog,
+    ) -> Result<(), Fault> {
         let mut replicas = Vec::new();
         let mut complete = BTreeSet::new();
         let mut unreached = Vec::new();
@@ -55,7 +60,7 @@ impl Remains {
             let applied = own.iter().filter_map(Replica::last).map(|last| last.index).max();
             end.index = end.index.max(applied);
             if end.is_reached_at(own.iter().filter_map(Replica::reached).max()) {
-                complete.insert(copy.survivor.id);
+                complete.extend(copy.survivor.id);
             } else {
                 unreached.push(end);
             }
@@ -66,6 +71,7 @@ impl Remains {
             let logs: Vec<_> = copies.iter().filter_map(|copy| copy.log.as_ref()).collect();
             replicas.iter_mut().try_for_each(|replica| catch_up(replica, &logs))?;
         }
+        distrust_minorities(gid, &mut replicas, output)?;
         keep_needed(gid, &mut replicas);
 
         let newest = replicas.first();
@@ -97,6 +103,32 @@ fn catch_up(replica: &mut Replica, logs: &[&Log]) -> Result<(), Fault> {
             return Ok(());
         }
     }
+}
+
+/// Compares the intact replicas that have reached the same entry. One that differs is unreliable,
+/// unless most of them agree with it.
+fn distrust_minorities(
+    gid: GroupId,
+    replicas: &mut [Replica],
+    output: &dyn RecoveryLog,
+) -> Result<(), Fault> {
+    let mut intact = Vec::new();
+    for replica in replicas.iter_mut().filter(|replica| replica.damage.is_harmless()) {
+        let digest = replica.store.view()?.digest(gid)?;
+        intact.extend(replica.reached().map(|reached| (replica, (reached, digest))));
+    }
+
+    let all: Vec<_> = intact.iter().map(|(_, found)| found.clone()).collect();
+    for (replica, own) in intact {
+        let compared = all.iter().filter(|(reached, _)| *reached == own.0).count();
+        let equal = all.iter().filter(|other| **other == own).count();
+        if 2 * equal <= compared {
+            let node = &replica.node;
+            output.warning(format_args!("the state of group {gid} of {node} differs from others"));
+            replica.damage.is_unreliable = true;
+        }
+    }
+    Ok(())
 }
 
 /// Puts the newest replica first, and drops the others if they have nothing to add.

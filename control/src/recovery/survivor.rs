@@ -14,6 +14,7 @@ use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER, state_folders};
 use raft::identity::Identity;
+use raft::node::divergence::is_outvoted;
 use state::inspect::{self, Damage};
 use state::{LogWatermark, OpenError, OpenOptions, Repair, Store};
 
@@ -27,7 +28,8 @@ pub struct Survivor<'a> {
     pub(super) directory: &'a Path,
     pub(super) name: String,
     pub(super) cluster: ClusterId,
-    pub(super) id: NodeId,
+    /// `None` if the identity file is missing or damaged.
+    pub(super) id: Option<NodeId>,
     incarnation: Incarnation,
 }
 
@@ -46,13 +48,36 @@ pub(super) struct WorkingCopy<'a> {
 impl<'a> Survivor<'a> {
     /// Reads the identity in `directory`. The caller must ensure that no node is using it.
     pub fn at(directory: &'a Path) -> Result<Self, RecoveryError> {
-        let text = disk::sealed::read(&directory.join("identity"))
-            .map_err(RecoveryError::UnreadableIdentity)?;
+        let text = match disk::sealed::read(&directory.join("identity")) {
+            Ok(text) => text,
+            Err(fault) => {
+                let survivor = fault.is_corruption().then(|| Self::from_markers(directory));
+                return survivor.flatten().ok_or(RecoveryError::UnreadableIdentity(fault));
+            }
+        };
         let identity = text.and_then(|text| serde_json::from_slice(&text).ok());
-        let Identity { name, incarnation, adopted, .. } =
-            identity.ok_or_else(|| RecoveryError::NoIdentity(directory.into()))?;
+        let Some(Identity { name, incarnation, adopted, .. }) = identity else {
+            return Self::from_markers(directory)
+                .ok_or(RecoveryError::NoIdentity(directory.into()));
+        };
+
         let adopted = adopted.ok_or_else(|| RecoveryError::NoCluster(directory.into()))?;
-        Ok(Self { directory, name, cluster: adopted.cluster_id, id: adopted.node_id, incarnation })
+        let id = Some(adopted.node_id);
+        Ok(Self { directory, name, cluster: adopted.cluster_id, id, incarnation })
+    }
+
+    /// Identifies a directory by its states, and names it by its path.
+    fn from_markers(directory: &'a Path) -> Option<Self> {
+        let folders = state_folders(directory);
+        let marker = folders.iter().find_map(|(_, folder)| inspect::marker(folder))?;
+        let name = directory.display().to_string();
+        Some(Self {
+            directory,
+            name,
+            cluster: marker.cluster,
+            id: None,
+            incarnation: marker.incarnation,
+        })
     }
 
     /// Copies the log and the states to `path`, and opens the log.
@@ -67,17 +92,14 @@ impl<'a> Survivor<'a> {
             copy_files(&self.directory.join(LOG_FOLDER), &path.join(LOG_FOLDER), output)?;
         }
         let mut ends = BTreeMap::new();
+        let mut outvoted = BTreeSet::new();
         for (gid, folder) in state_folders(self.directory) {
             copy_files(&folder, &path.join(STATE_FOLDER).join(gid.to_string()), output)?;
             ends.insert(gid, End::default());
-        }
-
-        let outvoted = raft::node::outvoted_groups(self.directory).unwrap_or_else(|fault| {
-            output.warning(format_args!("{}", fault.without_advice()));
-            BTreeSet::new()
-        });
-        for gid in &outvoted {
-            output.warning(format_args!("the state of group {gid} of {name} has diverged"));
+            if is_outvoted(&folder)? {
+                output.warning(format_args!("the state of group {gid} of {name} has diverged"));
+                outvoted.insert(gid);
+            }
         }
 
         let mut copy = WorkingCopy { survivor: self, path, output, log: None, ends, outvoted };

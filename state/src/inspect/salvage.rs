@@ -25,6 +25,7 @@ use crate::format::seal::{self, Record};
 use crate::format::shards::{Ownership, Shard};
 use crate::format::system_rows::LeaseRecord;
 use crate::format::tables::{TABLES_MAX, Tables};
+use crate::meta;
 use crate::overlay::{RoTxn, RwTxn};
 use crate::read::view::View;
 use crate::rows::memtable::decode_record;
@@ -76,6 +77,10 @@ fn remove_damage(
     let mut rewrite = Rewrite::begin(environment, tables, &before)?;
     incomplete.extend(rewrite.delete_broken_records().or_fault(OPERATION, path)?);
     rewrite.merge_recent().or_fault(OPERATION, path)?;
+    // The map is most of a meta state, and a recovery does not use it.
+    if group == GroupId::META && incomplete.contains("meta") {
+        meta::clear_shard_map(tables, &mut rewrite.txn)?;
+    }
     rewrite.txn.commit().or_fault(OPERATION, path)?;
 
     let view = View::load(environment)?.expect("the tables exist");

@@ -37,6 +37,7 @@ use disk::Fault;
 use tokio::sync::watch;
 
 pub(crate) use canonical::visit_canonical;
+pub(crate) use rows::clear_shard_map;
 pub use state::{Bootstrap, Collection, Drop, MetaState, ShardOwner};
 
 use crate::dedup::Dedup;

@@ -30,6 +30,7 @@ use std::sync::Arc;
 use api::auth::{AuthPart, AuthStore, TokenId};
 use api::codec::{Malformed, Reader, put_bytes};
 use api::collection::Settings;
+use api::limits::SHARDS;
 use api::topology::{self, Topology};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, Member, NodeId, ShardId,
@@ -102,6 +103,17 @@ pub(super) fn write(
         }
         None => table.delete(txn, &key).map(drop).or_fault("delete meta row", path),
     })
+}
+
+/// Leaves every shard without an owner, so that a state that has lost a part of the map loads.
+pub(crate) fn clear_shard_map(tables: &Tables, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    for shard in 0..SHARDS {
+        let key = key(KIND_SHARD, &shard.to_be_bytes());
+        let body = owner_body(&ShardOwner { group: None, epoch: Epoch(0) });
+        let written = tables.meta.put(txn, &key, &seal::seal(&key, body));
+        written.or_fault("write meta row", tables.path())?;
+    }
+    Ok(())
 }
 
 /// Passes the key of each changed row to `set`, with its body unless the row was deleted.

@@ -314,3 +314,20 @@ async fn a_catalogue_without_a_second_copy_saves_the_collections_that_it_can_nam
     assert!(report.contains("1 rows are omitted"), "{report}");
     assert_eq!(export(&accept_losses(old, FIRST).await), rows);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_needs_neither_the_identity_nor_the_shard_map() {
+    let mut old = with_rows(1).await;
+    let rows = export(&old);
+    purge_logs(&old).await;
+    old.node(0).terminate();
+    old.kill_all();
+
+    flip(&old.node(0).data.join("identity"), 5);
+    expect_complete(&old, FIRST);
+
+    // This is the key of shard 5, and the start of its owner.
+    remove_snapshots(old.node(0), 0);
+    flip_all(&state_file(old.node(0), 0), "\x05\0\x05\0\0\0\x01");
+    assert_eq!(export(&accept_losses(old, FIRST).await), rows);
+}
