@@ -125,6 +125,12 @@ impl Payload {
         self.0.first() >= Some(&VERSION_KEEPING_IDS)
     }
 
+    /// Returns the leader's timestamp without decoding the content.
+    pub fn time_ms(&self) -> Option<u64> {
+        let after_version_and_kind = self.0.get(2..)?;
+        after_version_and_kind.first_chunk().copied().map(u64::from_be_bytes)
+    }
+
     /// Decodes the timestamp and the content. Commands stay encoded.
     pub fn decode(&self) -> Result<(u64, Content), Malformed> {
         let mut reader = Reader::new(self.0.clone());

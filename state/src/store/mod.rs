@@ -78,7 +78,7 @@ pub use copy::StateCopy;
 pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OnFault, OpenOptions};
 pub use receive::{AcceptedCopy, IncomingCopy};
 
-/// Divides a group's time into the periods of [`Store::next_period`].
+/// Divides the timestamps of a log into the periods of [`Store::next_period`].
 pub const PERIOD: Duration = Duration::from_secs(10);
 
 /// The applied position of a group's state. Everything up to it is visible.

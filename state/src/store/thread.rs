@@ -9,6 +9,7 @@ use api::{CommandResults, GroupId};
 use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use failpoints::{CrashPoint, InjectedBug};
+use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
 
 use super::checkpoint::Checkpoint;
@@ -90,6 +91,8 @@ pub(super) struct StateWorker {
     position: AppliedPosition,
     /// Whether a message has ended halfway, so that the machine no longer matches the layers.
     is_interrupted: bool,
+    /// The period of the last timestamp that was applied since the store was opened.
+    period: Option<u128>,
     /// Waits for a view of the last applied entry, which has begun a period.
     period_waiter: Option<oneshot::Sender<View>>,
 }
@@ -98,7 +101,16 @@ impl StateWorker {
     pub(super) fn new(shared: Arc<Shared>, machine: Machine, rows: RowTable) -> Self {
         let position = shared.position.lock().clone();
         let active = Arc::default();
-        Self { shared, machine, rows, active, position, is_interrupted: false, period_waiter: None }
+        Self {
+            shared,
+            machine,
+            rows,
+            active,
+            position,
+            is_interrupted: false,
+            period: None,
+            period_waiter: None,
+        }
     }
 
     /// Starts a thread that executes messages until the store is closed or every handle is dropped.
@@ -256,9 +268,8 @@ impl StateWorker {
     }
 
     fn apply_entry(&mut self, txn: &mut RwTxn<'_>, entry: &Entry) -> Result<CommandResults, Fault> {
-        let period = self.period();
         let results = self.machine.apply_entry(&mut self.rows, txn, entry, &mut self.position)?;
-        if self.period() > period {
+        if self.begins_period(entry) {
             self.period_waiter = self.shared.period_waiter.lock().take();
         }
 
@@ -269,8 +280,12 @@ impl StateWorker {
         Ok(results)
     }
 
-    fn period(&self) -> u128 {
-        u128::from(self.machine.time.millis()) / PERIOD.as_millis()
+    /// Only the log decides this, because a replica that differs may have another group time.
+    fn begins_period(&mut self, entry: &Entry) -> bool {
+        let EntryPayload::Normal(payload) = &entry.payload else { return false };
+        let period = payload.time_ms().map(|time_ms| u128::from(time_ms) / PERIOD.as_millis());
+        let previous = mem::replace(&mut self.period, period);
+        previous.is_some() && period > previous
     }
 
     /// Publishes the applied entries. With `ends_layer`, also starts their checkpoint.

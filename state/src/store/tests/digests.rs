@@ -62,6 +62,19 @@ fn a_period_begins_with_the_same_digest_however_the_entries_are_batched() {
 }
 
 #[test]
+fn a_period_begins_with_the_same_entry_on_a_replica_whose_time_is_ahead() {
+    let fixture = Fixture::new();
+    let store = data::open(&fixture, THIS_BOOT);
+    let skip = Payload::encode(1_000_020, &Content::SkipTime { to_ms: 9_000_000 });
+    fixture.apply(&store, &with_last(data::log_to(20), skip));
+    let mut view = store.next_period();
+
+    fixture.apply(&store, &[21, NEXT_PERIOD_INDEX, NEXT_PERIOD_INDEX + 1].map(data::entry));
+
+    assert_eq!(view.try_recv().unwrap().digest(GROUP).unwrap().index, NEXT_PERIOD_INDEX);
+}
+
+#[test]
 fn the_meta_group_shows_the_start_of_a_period_in_the_middle_of_a_batch() {
     let fixture = Fixture::new();
     let store = fixture.open();
