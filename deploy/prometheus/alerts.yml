@@ -345,7 +345,7 @@ groups:
           runbook: docs/operations/troubleshooting.md#replicas-differ
 
       - alert: RdbReplicasNotCompared
-        expr: min by (cluster, namespace, service, group) (rdb_replicas_equal_age_seconds) > 900
+        expr: max by (cluster, namespace, service, group) (rdb_replicas_equal_age_seconds) > 900
         labels:
           severity: ticket
         annotations:

@@ -19,7 +19,7 @@ impl Report {
                 let Some(found) = response.diagnostics.comparisons.get(&group.gid) else {
                     continue;
                 };
-                group.equal_age_ms = group.equal_age_ms.into_iter().chain(found.equal_age_ms).min();
+                group.equal_age_ms = group.equal_age_ms.into_iter().chain(found.equal_age_ms).max();
                 group.difference = group.difference.take().or_else(|| found.difference.clone());
             }
         }
@@ -34,9 +34,9 @@ pub(super) fn problems(report: &Report) -> Vec<ClusterProblem> {
                 "acknowledged writes may be lost: a leader lacked entries that {node} had committed"
             ),
             format!(
-                "{node} keeps them in {folder}; list them with `rdb inspect FOLDER log`, and then \
-                 move or delete it. Check the other nodes' disks, because one has lost synced \
-                 writes"
+                "{node} keeps them in {folder}; follow \"Acknowledged writes may be lost\" in the \
+                 manual, and then move or delete it. Check the other nodes' disks, because one \
+                 has lost synced writes"
             ),
         ));
     }
