@@ -1,6 +1,6 @@
 //! Compares the replicas of a group all the time, to find one that has become different.
 //!
-//! Each replica hashes its state after the first entry of every period of the group's time, which
+//! Each replica hashes its state after the first entry whose timestamp is in a new period, which
 //! is the same entry on all of them. In an idle group, they hash the last entry's state instead.
 //! A period later, each asks the voters for their digests at that index. No entry is written, and
 //! no leader is needed.
@@ -8,7 +8,7 @@
 //! # Invariants
 //!
 //! * S4: a replica is given up only if a majority of the voters agrees against it, in two
-//!   comparisons in a row.
+//!   comparisons in a row. A recent [copy](source) counts only against its source.
 //!
 //! # Limits
 //!
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{Code, Request, Response, Status};
 
 use api::wire::peer;
@@ -30,15 +30,14 @@ use api::wire::peer::comparison_client::ComparisonClient;
 use api::wire::peer::comparison_server::Comparison;
 use api::{GroupId, NodeId, majority};
 use disk::blocking;
-use state::digest::Digest;
 use state::store::PERIOD;
 
-use self::verdict::{Difference, Parts};
-use crate::group::Group;
+use self::verdict::{Difference, Witness};
 use crate::group::digests::TimedDigest;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
-use crate::node::repairs::Divergence;
+use crate::group::{Group, source};
+use crate::node::divergence::Divergence;
 
 /// A group is idle if no period begins within this time.
 const IDLE_TIMEOUT: Duration = PERIOD.saturating_add(Duration::from_secs(1));
@@ -52,7 +51,6 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String) {
     let mut previous: Option<TimedDigest> = None;
     let mut was_different = false;
-    let mut was_outvoted = false;
     loop {
         // The other replicas have had a period to reach the index of the previous digest.
         let Some(own) = std::mem::replace(&mut previous, next_digest(group).await) else {
@@ -68,10 +66,15 @@ pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String
 
         let parts = own.digest.parts.iter().map(|(name, hash)| ((*name).to_owned(), *hash));
         let voters = cluster.view().voters(group.gid).to_vec();
-        let Some(difference) = verdict::difference(&parts.collect(), &others, &voters) else {
+        let found = verdict::difference(cluster.me, &parts.collect(), &others, &voters);
+        let Some(difference) = found else {
             group.digests.record_equal(own.taken_at);
+            group.digests.set_suspected(false);
             was_different = false;
-            was_outvoted = false;
+            if own.source.is_some() && majority::agrees(&voters, |id| others.contains_key(&id)) {
+                let folder = group.store.directory().to_owned();
+                let _repeated_next_time = blocking::run(move || source::forget(&folder)).await;
+            }
             continue;
         };
 
@@ -81,8 +84,10 @@ pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String
             group.digests.record_difference(cause.clone());
         }
         match difference.majority {
-            Some(majority) if was_outvoted => return (Divergence::Outvoted { majority }, cause),
-            majority => was_outvoted = majority.is_some(),
+            Some(majority) if group.digests.is_suspected() => {
+                return (Divergence::Outvoted { majority }, cause);
+            }
+            majority => group.digests.set_suspected(majority.is_some()),
         }
         was_different = true;
     }
@@ -94,15 +99,21 @@ async fn next_digest(group: &Group) -> Option<TimedDigest> {
     let period_view = period_view.ok().and_then(Result::ok);
 
     let store = group.store.clone();
-    let hash = move || -> Option<Digest> {
+    let hash = move || {
         let view = period_view.map_or_else(|| store.view(), Ok);
         let digest = view.and_then(|view| view.digest(store.group()));
-        digest.inspect_err(|fault| store.report_damage(fault)).ok()
+        let digest = digest.inspect_err(|fault| store.report_damage(fault)).ok()?;
+        Some((digest, source::read(store.directory())))
     };
-    let digest = blocking::run(hash).await.ok().flatten()?;
+    let (digest, source) = blocking::run(hash).await.ok().flatten()?;
 
     // A new replica that has applied nothing also reports the index 0.
-    (digest.index > 0).then(|| group.digests.add(digest))
+    if digest.index == 0 {
+        return None;
+    }
+    let timed = TimedDigest { digest, source, taken_at: Instant::now() };
+    group.digests.add(timed.clone());
+    Some(timed)
 }
 
 /// Returns the digests that the other voters have at `index`, or `None` if none of them runs this
@@ -111,7 +122,7 @@ async fn ask_voters(
     cluster: &Cluster,
     gid: GroupId,
     index: u64,
-) -> Option<BTreeMap<NodeId, Parts>> {
+) -> Option<BTreeMap<NodeId, Witness>> {
     let mut voters = majority::ids(cluster.view().voters(gid));
     voters.remove(&cluster.me);
     let responses = join_all(voters.iter().map(|voter| ask(cluster, gid, *voter, index))).await;
@@ -123,7 +134,7 @@ async fn ask_voters(
     Some(responses.filter_map(|(voter, response)| Some((voter, response.ok()?))).collect())
 }
 
-async fn ask(cluster: &Cluster, gid: GroupId, voter: NodeId, index: u64) -> Result<Parts, Code> {
+async fn ask(cluster: &Cluster, gid: GroupId, voter: NodeId, index: u64) -> Result<Witness, Code> {
     let peer = cluster.peer(voter).filter(|_| cluster.is_reachable(voter));
     let mut client = ComparisonClient::new(peer.ok_or(Code::Unavailable)?.control.clone());
     let route = Some(cluster.route(gid, voter));
@@ -131,8 +142,9 @@ async fn ask(cluster: &Cluster, gid: GroupId, voter: NodeId, index: u64) -> Resu
 
     let response = timeout(RESPONSE_TIMEOUT + cluster.round_trip(), client.digest(request)).await;
     let response = response.map_err(|_| Code::DeadlineExceeded)?;
-    let parts = response.map_err(|status| status.code())?.into_inner().parts;
-    Ok(parts.into_iter().map(|part| (part.name, part.hash)).collect())
+    let response = response.map_err(|status| status.code())?.into_inner();
+    let parts = response.parts.into_iter().map(|part| (part.name, part.hash)).collect();
+    Ok(Witness { parts, source: response.source.map(NodeId) })
 }
 
 fn describe(cluster: &Cluster, difference: &Difference, index: u64) -> String {
@@ -158,10 +170,11 @@ impl Comparison for ComparisonService {
             return Err(Status::unimplemented("another release hashes its state differently"));
         }
 
-        let digest = group.digests.at(request.index);
-        let digest = digest.ok_or_else(|| Status::not_found("no recent digest has this index"))?;
+        let found = group.digests.at(request.index);
+        let found = found.ok_or_else(|| Status::not_found("no recent digest has this index"))?;
         let part = |(name, hash): (&str, u64)| peer::DigestPart { name: name.to_owned(), hash };
-        let parts = digest.parts.into_iter().map(part).collect();
-        Ok(Response::new(peer::DigestResponse { parts }))
+        let parts = found.digest.parts.into_iter().map(part).collect();
+        let source = found.source.map(|source| source.0);
+        Ok(Response::new(peer::DigestResponse { parts, source }))
     }
 }

@@ -8,6 +8,14 @@ use api::majority::{self, Voters};
 /// The hash of each part of a state, by the part's name.
 pub(super) type Parts = BTreeMap<String, u64>;
 
+/// What another voter has at the same log index.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Witness {
+    pub(super) parts: Parts,
+    /// The node that its state is an unconfirmed copy of.
+    pub(super) source: Option<NodeId>,
+}
+
 /// How a replica differs from others.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Difference {
@@ -21,13 +29,14 @@ pub(super) struct Difference {
 
 /// Returns how `own` differs from the `others`, or `None` if all are equal.
 pub(super) fn difference(
+    me: NodeId,
     own: &Parts,
-    others: &BTreeMap<NodeId, Parts>,
+    others: &BTreeMap<NodeId, Witness>,
     voters: &Voters,
 ) -> Option<Difference> {
     let mut factions = BTreeMap::<&Parts, BTreeSet<NodeId>>::new();
-    for (node, other) in others.iter().filter(|(_, other)| *other != own) {
-        factions.entry(other).or_default().insert(*node);
+    for (node, other) in others.iter().filter(|(_, other)| other.parts != *own) {
+        factions.entry(&other.parts).or_default().insert(*node);
     }
     if factions.is_empty() {
         return None;
@@ -41,7 +50,14 @@ pub(super) fn difference(
     }
 
     let nodes = factions.values().flatten().copied().collect();
-    let is_majority = |faction: &BTreeSet<_>| majority::agrees(voters, |id| faction.contains(&id));
+
+    // Otherwise, one wrong replica and its copy would outvote a correct one.
+    let is_independent = |id: NodeId| {
+        others.get(&id).is_some_and(|other| other.source.is_none_or(|source| source == me))
+    };
+    let is_majority = |faction: &BTreeSet<_>| {
+        majority::agrees(voters, |id| faction.contains(&id) && is_independent(id))
+    };
     let majority = factions.into_values().find(is_majority);
     Some(Difference { nodes, parts, majority })
 }
@@ -58,11 +74,15 @@ mod tests {
         [("rows".to_owned(), rows), ("shards".to_owned(), 7)].into()
     }
 
+    fn witness(rows: u64) -> Witness {
+        Witness { parts: parts(rows), source: None }
+    }
+
     /// Compares node 1, whose rows hash to 0, with the nodes from 2 on.
     fn compare(others: &[u64], voters: &[&[u64]]) -> Option<Difference> {
-        let others = (2..).map(NodeId).zip(others.iter().copied().map(parts)).collect();
+        let others = (2..).map(NodeId).zip(others.iter().copied().map(witness)).collect();
         let voters: Vec<_> = voters.iter().map(|set| nodes(set)).collect();
-        difference(&parts(0), &others, &voters)
+        difference(NodeId(1), &parts(0), &others, &voters)
     }
 
     fn majority(others: &[u64], voters: &[&[u64]]) -> Option<BTreeSet<NodeId>> {
@@ -88,6 +108,18 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_counts_only_against_its_source() {
+        let majority_with_copy_of = |source| {
+            let copy = Witness { source: Some(NodeId(source)), ..witness(9) };
+            let others = [(NodeId(2), witness(9)), (NodeId(3), copy)].into();
+            difference(NodeId(1), &parts(0), &others, &[nodes(&[1, 2, 3])]).unwrap().majority
+        };
+
+        assert_eq!(majority_with_copy_of(2), None);
+        assert_eq!(majority_with_copy_of(1), Some(nodes(&[2, 3])));
+    }
+
+    #[test]
     fn a_joint_membership_needs_both_majorities() {
         let joint: [&[u64]; 2] = [&[1, 2, 3], &[1, 3, 4]];
         assert_eq!(majority(&[9, 9, 0], &joint), None);
@@ -96,11 +128,11 @@ mod tests {
 
     #[test]
     fn a_difference_names_its_parts_including_those_that_one_side_lacks() {
-        let mut other = parts(9);
-        other.insert("fences".to_owned(), 1);
-        let others = [(NodeId(2), other), (NodeId(3), parts(0))].into();
+        let mut other = witness(9);
+        other.parts.insert("fences".to_owned(), 1);
+        let others = [(NodeId(2), other), (NodeId(3), witness(0))].into();
 
-        let found = difference(&parts(0), &others, &[nodes(&[1, 2, 3])]).unwrap();
+        let found = difference(NodeId(1), &parts(0), &others, &[nodes(&[1, 2, 3])]).unwrap();
 
         assert_eq!(found.nodes, nodes(&[2]));
         assert_eq!(Vec::from_iter(found.parts), ["fences", "rows"]);

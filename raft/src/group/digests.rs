@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use api::NodeId;
 use api::status::Comparison;
 use state::digest::Digest;
 
@@ -12,8 +13,11 @@ use state::digest::Digest;
 const DIGESTS_MAX: usize = 6;
 
 /// A digest, and when it was taken.
+#[derive(Clone)]
 pub(crate) struct TimedDigest {
     pub(crate) digest: Digest,
+    /// The node that the state was copied from, unless the other voters had confirmed the copy.
+    pub(crate) source: Option<NodeId>,
     pub(crate) taken_at: Instant,
 }
 
@@ -24,23 +28,32 @@ pub(crate) struct Digests(Mutex<Recent>);
 #[derive(Default)]
 struct Recent {
     /// The newest first.
-    digests: VecDeque<Digest>,
+    digests: VecDeque<TimedDigest>,
     equal_at: Option<Instant>,
     difference: Option<String>,
+    is_suspected: bool,
 }
 
 impl Digests {
     /// Adds a digest that was just taken.
-    pub(crate) fn add(&self, digest: Digest) -> TimedDigest {
+    pub(crate) fn add(&self, digest: TimedDigest) {
         let mut recent = self.0.lock();
-        recent.digests.push_front(digest.clone());
+        recent.digests.push_front(digest);
         recent.digests.truncate(DIGESTS_MAX);
-        TimedDigest { digest, taken_at: Instant::now() }
     }
 
     /// Returns the newest digest at this log index.
-    pub(crate) fn at(&self, index: u64) -> Option<Digest> {
-        self.0.lock().digests.iter().find(|digest| digest.index == index).cloned()
+    pub(crate) fn at(&self, index: u64) -> Option<TimedDigest> {
+        self.0.lock().digests.iter().find(|timed| timed.digest.index == index).cloned()
+    }
+
+    /// Whether the last comparison has outvoted the replica, so that the next one decides.
+    pub(crate) fn is_suspected(&self) -> bool {
+        self.0.lock().is_suspected
+    }
+
+    pub(crate) fn set_suspected(&self, is_suspected: bool) {
+        self.0.lock().is_suspected = is_suspected;
     }
 
     /// Records that the replica was equal to all others that responded.

@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::GroupId;
 use disk::Fault;
 use disk::environment::LOCK_FILE;
 use disk::fault::OrFault;
 use disk::file::{remove_folder, rename_durably, sync_directory};
 
 use super::Node;
-use super::repairs::DivergedState;
+use super::divergence::DivergedState;
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER, blocking};
 
 const FOLDER: &str = "diverged";
@@ -32,15 +33,16 @@ const RESERVES_FREE_MIN: u64 = 2;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the folder for a replica's old files.
-pub(crate) fn folder(data: &Path, state: &DivergedState) -> PathBuf {
-    let kind = if state.divergence.may_lose_writes() { LOST_WRITES } else { OUTVOTED };
-    data.join(FOLDER).join(format!("{kind}-{}-{}", state.gid, state.found_ms))
+pub(crate) fn folder(data: &Path, gid: GroupId, state: &DivergedState) -> PathBuf {
+    let kind = if state.may_lose_writes() { LOST_WRITES } else { OUTVOTED };
+    data.join(FOLDER).join(format!("{kind}-{gid}-{}", state.found_ms))
 }
 
 /// Keeps a closed replica's state, unless an earlier start has. If writes may be lost, this also
-/// keeps the log, whose last entries may be acknowledged without being applied. Blocks on the disk.
-pub(crate) fn keep(data: &Path, state: &DivergedState) -> Result<(), Fault> {
-    let kept = folder(data, state);
+/// keeps the log, whose last entries may be acknowledged without being applied, and the meta state,
+/// from which `rdb recover` takes the names of collections. Blocks on the disk.
+pub(crate) fn keep(data: &Path, gid: GroupId, state: &DivergedState) -> Result<(), Fault> {
+    let kept = folder(data, gid, state);
     if kept.exists() {
         return Ok(());
     }
@@ -48,26 +50,30 @@ pub(crate) fn keep(data: &Path, state: &DivergedState) -> Result<(), Fault> {
     fs::create_dir_all(data.join(FOLDER)).or_fault("create directory", &partial)?;
     remove_folder(&partial)?;
 
-    if let Err(fault) = assemble(data, state, &partial) {
+    if let Err(fault) = assemble(data, gid, state, &partial) {
         return remove_folder(&partial).and(Err(fault));
     }
     rename_durably(&partial, &kept)?;
     sync_directory(data)?;
-    tracing::warn!(group = %state.gid, folder = %kept.display(), "kept the replica's old files");
+    tracing::warn!(group = %gid, folder = %kept.display(), "kept the replica's old files");
     Ok(())
 }
 
-fn assemble(data: &Path, state: &DivergedState, partial: &Path) -> Result<(), Fault> {
+fn assemble(data: &Path, gid: GroupId, state: &DivergedState, partial: &Path) -> Result<(), Fault> {
     // A link takes no space. It fails if the states are on another file system.
     let link = |from: &Path, to: &Path| fs::hard_link(from, to).or_else(|_| copy(from, to));
-    let state_folder = Path::new(STATE_FOLDER).join(state.gid.to_string());
-    duplicate(&data.join(&state_folder), &partial.join(&state_folder), link)?;
-    sync_directory(&partial.join(STATE_FOLDER))?;
+    let state_of = |root: &Path, gid: GroupId| root.join(STATE_FOLDER).join(gid.to_string());
+    duplicate(&state_of(data, gid), &state_of(partial, gid), link)?;
 
-    // All groups go on using the log, so it needs a copy.
-    if state.divergence.may_lose_writes() {
+    // The node goes on writing to the log and the meta state, so they need copies.
+    if state.may_lose_writes() {
         duplicate(&data.join(LOG_FOLDER), &partial.join(LOG_FOLDER), copy)?;
+        let meta = state_of(data, GroupId::META);
+        if gid != GroupId::META && meta.exists() {
+            duplicate(&meta, &state_of(partial, GroupId::META), copy)?;
+        }
     }
+    sync_directory(&partial.join(STATE_FOLDER))?;
     sync_directory(partial)
 }
 
@@ -132,17 +138,19 @@ fn is_of_kind(folder: &Path, kind: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use api::{GroupId, NodeId};
+    use api::NodeId;
 
     use super::*;
-    use crate::node::repairs::Divergence;
+    use crate::node::divergence::Divergence;
 
     const CONTRADICTED: Divergence = Divergence::Contradicted { term: 2, leader: NodeId(1) };
     const OUTVOTED: Divergence = Divergence::Outvoted { majority: BTreeSet::new() };
 
     fn directory() -> tempfile::TempDir {
         let data = tempfile::tempdir().unwrap();
-        for name in ["state/1/data.mdb", "state/1/lock.mdb", "replication/journal"] {
+        for name in
+            ["state/0/data.mdb", "state/1/data.mdb", "state/1/lock.mdb", "replication/journal"]
+        {
             let path = data.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, "old").unwrap();
@@ -151,13 +159,13 @@ mod tests {
     }
 
     fn diverged(divergence: Divergence) -> DivergedState {
-        DivergedState { gid: GroupId(1), cause: String::new(), found_ms: 7, divergence }
+        DivergedState { cause: String::new(), found_ms: 7, divergence }
     }
 
     fn keep_as(data: &Path, divergence: Divergence) -> PathBuf {
         let state = diverged(divergence);
-        keep(data, &state).unwrap();
-        folder(data, &state)
+        keep(data, GroupId(1), &state).unwrap();
+        folder(data, GroupId(1), &state)
     }
 
     #[test]
@@ -172,7 +180,7 @@ mod tests {
 
         assert_eq!(fs::read(kept.join("state/1/data.mdb")).unwrap(), b"old");
         assert_eq!(fs::read(kept.join("replication/journal")).unwrap(), b"old");
-        assert!(!kept.join("state/1/lock.mdb").exists());
+        assert!(kept.join("state/0/data.mdb").exists() && !kept.join("state/1/lock.mdb").exists());
     }
 
     #[test]
@@ -180,7 +188,7 @@ mod tests {
         let data = directory();
         fs::remove_dir_all(data.path().join(LOG_FOLDER)).unwrap();
 
-        keep(data.path(), &diverged(CONTRADICTED)).unwrap_err();
+        keep(data.path(), GroupId(1), &diverged(CONTRADICTED)).unwrap_err();
 
         assert_eq!(fs::read_dir(data.path().join(FOLDER)).unwrap().count(), 0);
     }

@@ -4,6 +4,7 @@
 
 pub mod claim;
 pub(crate) mod clean_stop;
+pub mod divergence;
 mod etcd_stores;
 mod faults;
 mod foreign;
@@ -55,7 +56,6 @@ use crate::transport::report::ProgressReport;
 
 pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
-pub use repairs::outvoted_groups;
 
 /// How long a node avoids leading groups after it has given one up for being slow or stalled.
 const SLOW_KEPT: Duration = Duration::from_secs(600);

@@ -7,15 +7,14 @@
 //!
 //! * S2: a node repairs at most two incidents within 24 hours.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use api::GroupId;
 use api::status::Repair;
-use api::{GroupId, NodeId};
 use disk::{Fault, sealed};
 
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
@@ -59,52 +58,18 @@ impl fmt::Display for Part {
     }
 }
 
-/// Why an intact replica must not be used again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Divergence {
-    /// Its state differs from that of these voters. Its log is still good.
-    Outvoted { majority: BTreeSet<NodeId> },
-    /// A later leader lacks a committed entry of this leader and term, so its log must go too.
-    Contradicted { term: u64, leader: NodeId },
-}
-
-impl Divergence {
-    /// Whether the replica may hold acknowledged writes that its group has lost.
-    pub(crate) fn may_lose_writes(&self) -> bool {
-        matches!(self, Self::Contradicted { .. })
-    }
-}
-
-/// A replica that has diverged, and has not been replaced yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DivergedState {
-    pub(crate) gid: GroupId,
-    pub(crate) cause: String,
-    pub(crate) found_ms: u64,
-    pub(crate) divergence: Divergence,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     part: Part,
     cause: String,
     found_ms: u64,
     finished: bool,
-    /// Release 0.5.0 ignores and drops this. The divergence is then found again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    divergence: Option<Divergence>,
 }
 
 impl Record {
     /// A clock that was set back must not lift the limit.
     fn is_recent(&self, now_ms: u64) -> bool {
         self.found_ms.abs_diff(now_ms) < WINDOW_MS
-    }
-
-    /// A leader contradicts a replica because another node's disk has failed.
-    fn is_own_fault(&self) -> bool {
-        !self.divergence.as_ref().is_some_and(Divergence::may_lose_writes)
     }
 
     fn is_pending(&self, part: Part) -> bool {
@@ -141,54 +106,26 @@ impl Repairs {
     /// Durably records damage, unless the part's repair has already begun. The error says why it
     /// must not be repaired.
     pub(super) fn begin(&self, part: Part, cause: String, now_ms: u64) -> Result<(), String> {
-        self.add(Record { part, cause, found_ms: now_ms, finished: false, divergence: None })
-    }
-
-    /// Durably records that a replica has diverged, even beyond [the limit](Self::check_limit).
-    pub(crate) fn begin_diverged(&self, state: DivergedState) -> Result<(), String> {
-        let DivergedState { gid, cause, found_ms, divergence } = state;
-        let divergence = Some(divergence);
-        self.add(Record { part: Part::State(gid), cause, found_ms, finished: false, divergence })
-    }
-
-    fn add(&self, new: Record) -> Result<(), String> {
         let _guard = self.writing.lock();
-        if self.is_pending(new.part) {
+        if self.is_pending(part) {
             return Ok(());
         }
 
-        let now_ms = new.found_ms;
-        let has_diverged = new.divergence.is_some();
         let mut records = self.records.lock().clone();
         records.retain(|record| record.is_recent(now_ms) || !record.finished);
-        records.push(new);
-
-        // A start finds damage again, but would serve a replica that has diverged.
-        if !has_diverged {
-            self.check_limit_of(&records, now_ms)?;
+        records.push(Record { part, cause, found_ms: now_ms, finished: false });
+        if incidents(records.iter().filter(|record| record.is_recent(now_ms))) > INCIDENTS_MAX {
+            return Err(format!(
+                "this is the third damage within 24 hours, so the disk or the memory is probably \
+                 failing. Replace it, or delete {} to allow more repairs",
+                self.path.display()
+            ));
         }
         match self.store(records) {
             // The damage stays, so it is found and recorded again once the disk has space.
             Err(fault) if fault.is_disk_full() => Ok(()),
             stored => stored.map_err(|fault| fault.to_string()),
         }
-    }
-
-    /// Returns an error if more incidents are recorded than may be repaired (S2).
-    pub(crate) fn check_limit(&self, now_ms: u64) -> Result<(), String> {
-        self.check_limit_of(&self.records.lock(), now_ms)
-    }
-
-    fn check_limit_of(&self, records: &[Record], now_ms: u64) -> Result<(), String> {
-        let counts = |record: &&Record| record.is_recent(now_ms) && record.is_own_fault();
-        if incidents(records.iter().filter(counts)) <= INCIDENTS_MAX {
-            return Ok(());
-        }
-        Err(format!(
-            "this is the third damage within 24 hours, so the disk or the memory is probably \
-             failing. Replace it, or delete {} to allow more repairs",
-            self.path.display()
-        ))
     }
 
     /// Durably records that the part is sound again, if it was damaged.
@@ -206,21 +143,6 @@ impl Repairs {
     /// Whether damage to the part was recorded, and its repair has not finished.
     pub(crate) fn is_pending(&self, part: Part) -> bool {
         self.records.lock().iter().any(|record| record.is_pending(part))
-    }
-
-    /// Returns the replicas that have diverged, and whose repair has not finished.
-    pub(crate) fn diverged(&self) -> Vec<DivergedState> {
-        let diverged = |record: &Record| {
-            let Record { part, cause, found_ms, finished, divergence } = record.clone();
-            let Part::State(gid) = part else { return None };
-            (!finished).then_some(DivergedState { gid, cause, found_ms, divergence: divergence? })
-        };
-        self.records.lock().iter().filter_map(diverged).collect()
-    }
-
-    /// Returns how the group's replica has diverged, if its repair has not finished.
-    pub(crate) fn divergence_of(&self, gid: GroupId) -> Option<DivergedState> {
-        self.diverged().into_iter().find(|state| state.gid == gid)
     }
 
     /// Returns what the operator should know.
@@ -244,13 +166,6 @@ impl Repairs {
         *self.records.lock() = records;
         Ok(())
     }
-}
-
-/// Returns the groups whose replicas in the data directory are known to differ from a majority.
-pub fn outvoted_groups(data: &Path) -> Result<BTreeSet<GroupId>, Fault> {
-    let diverged = Repairs::load(data)?.diverged().into_iter();
-    let outvoted = diverged.filter(|state| !state.divergence.may_lose_writes());
-    Ok(outvoted.map(|state| state.gid).collect())
 }
 
 fn incidents<'r>(records: impl Iterator<Item = &'r Record>) -> usize {
@@ -316,36 +231,6 @@ mod tests {
         repairs.finish(FIRST).unwrap();
         assert!(repairs.report(0)[0].finished);
         assert_eq!(repairs.report(WINDOW_MS), []);
-    }
-
-    #[test]
-    fn a_contradiction_is_remembered_until_its_repair_and_is_no_incident() {
-        let data = tempfile::tempdir().unwrap();
-        let load = || Repairs::load(data.path()).unwrap();
-        assert!(repair(data.path(), FIRST, 0) && repair(data.path(), FIRST, 1));
-        let divergence = Divergence::Contradicted { term: 3, leader: NodeId(2) };
-        let state = DivergedState { gid: GroupId(1), cause: "c".into(), found_ms: 2, divergence };
-
-        load().begin_diverged(state.clone()).unwrap();
-        assert_eq!(load().diverged(), [state]);
-
-        load().finish(FIRST).unwrap();
-        assert_eq!(load().diverged(), []);
-    }
-
-    #[test]
-    fn a_divergence_beyond_the_limit_is_remembered_but_not_repaired() {
-        let data = tempfile::tempdir().unwrap();
-        let load = || Repairs::load(data.path()).unwrap();
-        assert!(repair(data.path(), FIRST, 0) && repair(data.path(), FIRST, 1));
-        let divergence = Divergence::Outvoted { majority: BTreeSet::new() };
-        let state = DivergedState { gid: GroupId(1), cause: "c".into(), found_ms: 2, divergence };
-
-        load().begin_diverged(state).unwrap();
-
-        assert_eq!(outvoted_groups(data.path()).unwrap(), [GroupId(1)].into());
-        assert!(load().check_limit(3).is_err());
-        assert!(load().check_limit(WINDOW_MS).is_ok());
     }
 
     #[test]

@@ -1,21 +1,23 @@
 //! Gives up a replica that is intact, but no longer has its group's data.
 //!
-//! No start could find that by itself. So the running node records it, and restarts. The start
-//! [keeps the old files](kept_files), and leaves the replica closed until [`super::state`] has
-//! replaced it with a copy.
+//! No start could find that by itself. So the running node [records it](DivergedState), and
+//! restarts. The start [keeps the old files](kept_files), and leaves the replica closed until
+//! [`super::state`] has replaced it with a copy.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::GroupId;
 use disk::Fault;
 use tokio::time::{sleep, timeout};
 
-use super::state::{RepairError, finish};
+use super::state::RepairError;
 use crate::comparison;
 use crate::group::Group;
 use crate::group::view::Cluster;
-use crate::host::storage::{STATE_FOLDER, blocking};
-use crate::node::repairs::{DivergedState, Divergence};
+use crate::host::storage::{blocking, state_folders};
+use crate::node::divergence::{DivergedState, Divergence};
+use crate::node::repairs::Part;
 use crate::node::{ClosedState, Fatal, Node, kept_files};
 
 /// How long a contradicted replica may take to write its committed entries to its state.
@@ -23,6 +25,11 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause between attempts to copy the log, each of which fills the disk for a moment.
 const COPY_PAUSE: Duration = Duration::from_secs(30);
+
+/// How long a restart waits for the second comparisons of the node's other replicas.
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(15);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until the replica differs from a majority or a leader contradicts it, and then restarts
 /// the node.
@@ -35,13 +42,21 @@ pub(crate) async fn watch(node: Arc<Node>, cluster: Arc<Cluster>, group: Arc<Gro
     let why = format!("the replica of group {} has diverged: {cause}", group.gid);
     tracing::error!("{why}");
 
-    let state = DivergedState { gid: group.gid, cause, found_ms: node.wall_ms(), divergence };
-    let faults = Arc::clone(&node.faults);
-    let recorded = blocking(move || faults.repairs.begin_diverged(state)).await;
-    (node.world.on_fatal)(match recorded {
-        Ok(()) => Fatal::Restart(why),
-        Err(fault) => Fatal::Fault(format!("{why}; {fault}")),
-    });
+    let state = DivergedState { cause, found_ms: node.wall_ms(), divergence };
+    let folder = node.state_folder(group.gid);
+    if let Err(fault) = blocking(move || state.write(&folder)).await {
+        node.fault(&fault);
+    }
+    group.digests.set_suspected(false);
+
+    // One fault often affects several groups, and a restart would begin their comparisons anew.
+    let others_are_judged = async {
+        while cluster.view().groups.values().any(|other| other.digests.is_suspected()) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let _found_after_the_restart = timeout(OTHERS_TIMEOUT, others_are_judged).await;
+    (node.world.on_fatal)(Fatal::Restart(why));
 }
 
 async fn contradicted(cluster: &Cluster, group: &Group) -> (Divergence, String) {
@@ -66,30 +81,27 @@ async fn contradicted(cluster: &Cluster, group: &Group) -> (Divergence, String) 
 /// Keeps the files of the replicas that have diverged, and marks those replicas for their repair.
 /// Call this before any file is opened.
 pub(crate) async fn prepare(node: &Node) -> Result<(), RepairError> {
-    for state in node.faults.repairs.diverged() {
-        let DivergedState { gid, cause, .. } = state.clone();
-        // The node has joined again since, or has deleted the replica.
-        if !node.options.data.join(STATE_FOLDER).join(gid.to_string()).exists() {
-            finish(node, gid).await?;
-            continue;
-        }
-
+    let data = node.options.data.clone();
+    for (gid, folder) in blocking(move || state_folders(&data)).await {
+        let Some(state) = blocking(move || DivergedState::read(&folder)).await? else { continue };
         let stop = |why: String| {
-            RepairError::Impossible(format!(
-                "the replica of group {gid} has diverged: {cause}; {why}"
-            ))
+            RepairError::Impossible(format!("the replica of group {gid} has diverged: {why}"))
         };
+        let cause = state.cause.clone();
         if !node.options.storage.auto_repair {
-            return Err(stop("set storage.auto_repair to let this node replace it".to_owned()));
+            return Err(stop(format!("{cause}; set storage.auto_repair to replace it")));
         }
 
-        let must_keep = state.divergence.may_lose_writes();
-        if !must_keep {
-            node.faults.repairs.check_limit(node.wall_ms()).map_err(stop)?;
+        // A contradiction is no incident of this node, because another node's disk has failed.
+        if !state.may_lose_writes() {
+            let faults = Arc::clone(&node.faults);
+            let cause = cause.clone();
+            blocking(move || faults.begin_repair(Part::State(gid), cause)).await.map_err(stop)?;
         }
-        match keep_files(node, &state).await {
+
+        match keep_files(node, gid, &state).await {
             Ok(()) => {}
-            Err(fault) if must_keep => return Err(stop(fault.to_string())),
+            Err(fault) if state.may_lose_writes() => return Err(stop(format!("{cause}; {fault}"))),
             Err(fault) => tracing::warn!(group = %gid, %fault, "cannot keep the old files"),
         }
 
@@ -100,16 +112,15 @@ pub(crate) async fn prepare(node: &Node) -> Result<(), RepairError> {
 }
 
 /// Keeps a replica's old files. If they may hold lost writes, waits until the disk has space.
-async fn keep_files(node: &Node, state: &DivergedState) -> Result<(), Fault> {
+async fn keep_files(node: &Node, gid: GroupId, state: &DivergedState) -> Result<(), Fault> {
     loop {
         let data = node.options.data.clone();
         let diverged = state.clone();
-        match blocking(move || kept_files::keep(&data, &diverged)).await {
-            Err(fault) if fault.is_disk_full() && state.divergence.may_lose_writes() => {}
+        match blocking(move || kept_files::keep(&data, gid, &diverged)).await {
+            Err(fault) if fault.is_disk_full() && state.may_lose_writes() => {}
             result => return result,
         }
 
-        let gid = state.gid;
         node.waits_for(format!("waiting for disk space to keep the lost writes of group {gid}"));
         kept_files::refresh(node).await;
         sleep(COPY_PAUSE).await;

@@ -18,9 +18,11 @@ use state::{OpenError, OpenOptions, Repair};
 
 use super::{RETRY_PAUSE, works_without_this_node};
 use crate::consensus::LeaderId;
+use crate::group;
 use crate::group::view::Cluster;
 use crate::host::storage::blocking;
-use crate::node::repairs::{DivergedState, Divergence, Part};
+use crate::node::divergence::{DivergedState, Divergence};
+use crate::node::repairs::Part;
 use crate::node::{ClosedState, Node, kept_files};
 use crate::snapshot::{self, Wanted};
 
@@ -74,7 +76,11 @@ pub(crate) async fn begin(node: &Node, gid: GroupId, damage: String) -> RepairEr
 
 /// Records that the replica has a sound state, or needs none any more.
 pub(crate) async fn finish(node: &Node, gid: GroupId) -> Result<(), Fault> {
-    node.closed_states.lock().remove(&gid);
+    if node.closed_states.lock().remove(&gid).is_some() {
+        let folder = node.state_folder(gid);
+        blocking(move || DivergedState::remove(&folder)).await?;
+    }
+
     let part = Part::State(gid);
     if !node.faults.repairs.is_pending(part) {
         return Ok(());
@@ -102,8 +108,10 @@ impl<'a> StateRepair<'a> {
         options: OpenOptions,
     ) -> Result<Self, Fault> {
         let gid = options.group;
-        let files = blocking(move || Repair::begin(&folder, options)).await?;
-        let diverged = node.faults.repairs.divergence_of(gid);
+        let begin = move || -> Result<_, Fault> {
+            Ok((Repair::begin(&folder, options)?, DivergedState::read(&folder)?))
+        };
+        let (files, diverged) = blocking(begin).await?;
         Ok(Self { node, cluster, gid, files: Arc::new(files), suspects: BTreeSet::new(), diverged })
     }
 
@@ -215,6 +223,10 @@ impl<'a> StateRepair<'a> {
         let received = snapshot::receive(&incoming.path(), header.bytes, chunks).await;
         received.map_err(|status| status.message().to_owned())?;
 
+        let folder = self.node.state_folder(self.gid);
+        let recorded = blocking(move || group::source::record(&folder, source)).await;
+        recorded.map_err(|fault| fault.to_string())?;
+
         let divergence = self.divergence();
         let install = move |files: &Repair| match divergence {
             None => files.install(incoming),
@@ -242,9 +254,9 @@ impl<'a> StateRepair<'a> {
         if needed_bytes > free_bytes + self.on_disk(Repair::file_bytes).await {
             return Err("its copy does not fit on this node's disk".to_owned());
         }
-        let kept =
-            self.diverged.as_ref().map(|state| kept_files::folder(&self.node.options.data, state));
-        let may_lose_writes = self.divergence().is_some_and(|found| found.may_lose_writes());
+        let data = &self.node.options.data;
+        let kept = self.diverged.as_ref().map(|state| kept_files::folder(data, self.gid, state));
+        let may_lose_writes = self.diverged.as_ref().is_some_and(DivergedState::may_lose_writes);
         if let Some(kept) = kept.as_ref().filter(|kept| may_lose_writes && kept.exists()) {
             return Err(format!("its copy does not fit beside {}", kept.display()));
         }

@@ -42,8 +42,8 @@ use state::SnapshotHandle;
 
 use crate::consensus::message;
 use crate::consensus::{Snapshot, SnapshotMeta, Vote};
-use crate::group::Group;
 use crate::group::registry::{GroupRegistry, peer_name, reject};
+use crate::group::{Group, source};
 pub(crate) use fetch::{Wanted, fetch};
 use send::read_file;
 pub use send::send;
@@ -185,6 +185,10 @@ async fn arrive(
     if !group.accepts_history(&vote, snapshot.meta.last_log_id.into_iter()) {
         return Err(Status::data_loss("the leader lacks entries that this node has committed"));
     }
+
+    let folder = group.store.directory().to_owned();
+    let record = move || source::record(&folder, vote.leader_id.node_id);
+    blocking::run(record).await.map_err(unavailable)?.map_err(unavailable)?;
     let installed = group.handle.install(vote, snapshot).await;
     let installed = installed.map_err(unavailable)?;
     Ok(peer::SnapshotInstalled { vote: Some(message::vote(&installed.vote)) })

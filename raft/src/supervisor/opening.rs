@@ -28,6 +28,7 @@ use crate::group::{Group, LogReader};
 use crate::host::maps;
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER, blocking};
 use crate::identity::Adopted;
+use crate::node::divergence::DivergedState;
 use crate::node::repairs::Part;
 use crate::node::{Fatal, MemoryShare, Node, Opened, Options};
 use crate::repair;
@@ -270,7 +271,7 @@ impl Node {
         })
     }
 
-    pub(super) fn state_folder(&self, gid: GroupId) -> PathBuf {
+    pub(crate) fn state_folder(&self, gid: GroupId) -> PathBuf {
         self.options.data.join(STATE_FOLDER).join(gid.to_string())
     }
 
@@ -283,10 +284,9 @@ impl Node {
         wal: &wal::Wal,
         gid: GroupId,
     ) -> Result<(), OpenError> {
-        let diverged = self.faults.repairs.divergence_of(gid);
-        let Some(state) = diverged.filter(|state| state.divergence.may_lose_writes()) else {
-            return Ok(());
-        };
+        let folder = self.state_folder(gid);
+        let diverged = blocking(move || DivergedState::read(&folder)).await?;
+        let Some(state) = diverged.filter(DivergedState::may_lose_writes) else { return Ok(()) };
 
         let watermark = Arc::new(Watermark { flushed: wal.flushed(gid), log: None });
         let options = self.state_options(gid, watermark)?;

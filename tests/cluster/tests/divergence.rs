@@ -53,12 +53,16 @@ fn kept_folders(node: &Node) -> Vec<PathBuf> {
     entries.map(|entry| entry.unwrap().path()).collect()
 }
 
-/// Makes the node apply some writes to `collection` with a bug, and then restarts it without that.
-/// A new collection also changes the meta group.
-async fn apply_differently(cluster: &Cluster, node: &Node, collection: &str) {
+async fn start_with_bug(node: &Node) {
     node.terminate();
     node.start_through(&["env".to_owned(), "RDB_INJECTED_BUG=clock-in-apply".to_owned()]);
     node.wait_ready(WAIT_MAX).await;
+}
+
+/// Makes the node apply some writes to `collection` with a bug, and then restarts it without that.
+/// A new collection also changes the meta group.
+async fn apply_differently(cluster: &Cluster, node: &Node, collection: &str) {
+    start_with_bug(node).await;
     cluster.rdbctl_eventually(&format!("put {collection} expiring v --ttl 1h")).await;
     cluster.wait_caught_up(WAIT_MAX).await;
     node.terminate();
@@ -139,12 +143,10 @@ async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_r
     let [leader, forgetful, behind] = lose_writes(&cluster).await;
 
     leader.start();
-    wait_for_health(
-        behind,
-        &format!("{} has repaired damage to the state of group 1", leader.name),
-    )
-    .await;
+    wait_for_health(behind, "acknowledged writes may be lost").await;
+    leader.wait_ready(WAIT_MAX).await;
     replicas::compare(&cluster).await;
+    assert!(!health(behind).await.unwrap().contains("check its disk"));
 
     // The report outlives a restart, and the replica can lead again.
     leader.kill();
@@ -158,6 +160,11 @@ async fn a_node_that_a_leader_contradicts_keeps_the_lost_writes_until_they_are_r
     let kept = kept_folders(leader).remove(0);
     let entries = cluster.shell(&format!("rdb inspect {} log --group 1", kept.display())).ok();
     assert!(entries.contains("lost-4"), "{entries}");
+
+    cluster.shell(&format!("rdb recover {} --only-file --yes --file lost", kept.display())).ok();
+    cluster.shell("rdbctl collections restore rows --from ./lost --into lost").ok();
+    assert_eq!(cluster.shell("rdbctl get lost lost-4").ok().trim(), "v");
+
     fs::remove_dir_all(kept).unwrap();
     wait_until_equal(&cluster).await;
 }
@@ -197,4 +204,74 @@ async fn a_replica_that_may_not_be_repaired_is_neither_served_nor_preferred_by_a
     alone.fails(22, "has diverged");
     let report = cluster.shell("rdb recover cluster/rdb_replica_? --dry-run").ok();
     assert!(report.contains("All shards survived"), "{report}");
+
+    // Without the record, a recovery compares the survivors itself.
+    fs::remove_file(cluster.node(0).state(1).join("diverged")).unwrap();
+    let two = cluster.shell("rdb recover cluster/rdb_replica_[01] --dry-run");
+    two.fails(22, "differs from others");
+    cluster.shell("rdb recover cluster/rdb_replica_? --dry-run").ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_restart_repairs_all_groups_that_differ_while_they_take_writes() {
+    let cluster = Cluster::start_with(Options::default().nodes(3).groups(4).may_diverge()).await;
+    let odd = cluster.node(2);
+    let put = async |number: usize| {
+        cluster.rdbctl_eventually(&format!("put rows k{number} v --ttl 1h")).await;
+    };
+    start_with_bug(odd).await;
+    for number in 0..40 {
+        put(number).await;
+    }
+    cluster.wait_caught_up(WAIT_MAX).await;
+    odd.terminate();
+    odd.start();
+
+    let write = async {
+        for number in 40.. {
+            put(number).await;
+        }
+    };
+    let repaired = async {
+        for gid in 1..=4 {
+            let words = format!("has repaired damage to the state of group {gid}");
+            wait_for_health(cluster.node(0), &words).await;
+        }
+    };
+    tokio::select! { () = write => unreachable!(), () = repaired => {} }
+    wait_until_equal(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_replica_and_its_copy_do_not_outvote_the_correct_one() {
+    let options = Options::default().nodes(3).groups(1).set("storage.log_keep_entries", "0");
+    let cluster = Cluster::start_with(options.may_diverge()).await;
+    let [sound, copy, odd] = [0, 1, 2].map(|index| cluster.node(index));
+    start_with_bug(odd).await;
+    copy.terminate();
+    cluster.rdbctl_eventually("put rows expiring v --ttl 1h").await;
+    odd.terminate();
+    odd.start_ready(WAIT_MAX).await;
+    wait_for_health(sound, "the replicas of group 1 differ").await;
+
+    // The third node can only get the wrong state.
+    until("a purged log", WAIT_MAX, async || {
+        odd.client.request("POST", "/v1/snapshots", "").await.unwrap();
+        let entries = cluster.shell(&format!("rdb inspect {} log --group 1", odd.data.display()));
+        (!entries.out.contains("expiring")).then_some(()).ok_or(entries.out)
+    })
+    .await;
+    sound.terminate();
+    copy.start_ready(WAIT_MAX).await;
+    cluster.rdbctl_eventually("put rows later v").await;
+    sound.start_ready(WAIT_MAX).await;
+
+    let both = format!("differs from {}, {}", copy.name, odd.name);
+    until("three comparisons", WAIT_MAX, async || {
+        let log = sound.log();
+        let lines = log.lines().filter(|line| line.contains(&both) && line.contains("rows"));
+        (lines.count() >= 3).then_some(()).ok_or(log)
+    })
+    .await;
+    assert!(!sound.log().contains("group 1 has diverged"));
 }
