@@ -11,8 +11,9 @@ use sha2::{Digest, Sha256};
 use super::file::name_of;
 use super::{BadSnapshot, Header, SnapshotFile};
 
-/// Enough for two buffers of 256 KiB, the decompressor's state, and a gzip header.
-const UNPACK_MEMORY: fn(usize) -> usize = |_| 800 << 10;
+/// Enough for three buffers of 256 KiB (the direct read, the input and the output), the
+/// decompressor's state, and a gzip header.
+const UNPACK_MEMORY: fn(usize) -> usize = |_| 1_060 << 10;
 
 fn header(raw_bytes: usize) -> Header {
     Header::sample(raw_bytes as u64)
