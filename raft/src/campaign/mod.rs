@@ -6,7 +6,8 @@
 //! reads ([`crate::request::confirmations`]).
 //!
 //! Election timeouts are part of openraft's configuration, and the log supplies the last log id
-//! that candidates are compared by. After an unclean stop, a `survey` restricts votes further.
+//! that candidates are compared by. After an unclean stop, a `survey` restricts votes further. On
+//! slow disks, [`crate::consensus::election_hold`] delays the next election.
 //!
 //! # Invariants
 //!
@@ -47,11 +48,17 @@ pub async fn request_vote(
     pre_vote: bool,
     ttl: Duration,
 ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-    // openraft counts a candidate's own vote without asking, so it must get no others (C7).
     let Network { cluster, group: gid, .. } = &link.network;
-    if !cluster.group(*gid).is_ok_and(|group| group.may_vote_for(request.last_log_id)) {
+    let group = cluster.group(*gid).map_err(unreachable)?;
+    // openraft counts a candidate's own vote without asking, so it must get no others (C7).
+    if !group.may_vote_for(request.last_log_id) {
         return Err(unreachable("another voter may have a newer log"));
     }
+    if pre_vote && group.awaits_election() {
+        return Err(unreachable("the last election may still succeed"));
+    }
+    // A replica that is closed meanwhile must not wait for this call.
+    drop(group);
 
     let mut client = CampaignClient::new(link.peer()?.control.clone());
     let call = client.vote(message::vote_request(link.route(), request, pre_vote));
@@ -103,7 +110,9 @@ impl Campaign for CampaignService {
         let may_grant = group.may_vote_for(last);
         let response = group.handle.vote(request, pre_vote || !may_grant).await;
         let mut response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        response.vote_granted &= may_grant;
+        // This is checked last, because the request may have waited for a vote to be saved.
+        let is_premature = pre_vote && group.awaits_election();
+        response.vote_granted &= may_grant && !is_premature;
         if response.last_log_id > last {
             group.stale_candidate.send_replace(Some(candidate));
         }

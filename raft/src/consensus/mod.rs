@@ -4,6 +4,7 @@
 //! concrete for the rest of the crate.
 
 pub mod codec;
+pub(crate) mod election_hold;
 pub mod handle;
 pub mod message;
 pub mod runtime;

@@ -9,24 +9,31 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::OptionalSend;
 use openraft::storage::{
     EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftStateMachine,
 };
+use tokio::time::Instant;
 
 use state::{SnapshotHandle, Store};
 
 use crate::consensus::codec::Codec;
+use crate::consensus::election_hold::ElectionHold;
 use crate::consensus::{
     Entry, EntryContent, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, Vote,
 };
 
 /// Wraps a group's log and state. Each result works only together with the other.
-pub fn connect(log: wal::Log<Types, Codec>, store: Store) -> (Log, StateMachine) {
+pub(crate) fn connect(
+    log: wal::Log<Types, Codec>,
+    store: Store,
+    election_hold: Arc<ElectionHold>,
+) -> (Log, StateMachine) {
     let machine = StateMachine { store, log: log.reader() };
-    (Log(log), machine)
+    (Log { log, election_hold }, machine)
 }
 
 /// Makes the log agree with a state that has `applied` entries which the log lacks. openraft then
@@ -146,29 +153,35 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 /// A group's log, which gives openraft a [`Reader`].
-pub struct Log(wal::Log<Types, Codec>);
+pub struct Log {
+    log: wal::Log<Types, Codec>,
+    election_hold: Arc<ElectionHold>,
+}
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Reader;
 
     async fn get_log_reader(&mut self) -> Reader {
-        Reader(self.0.reader())
+        Reader(self.log.reader())
     }
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        self.0.get_log_state().await
+        self.log.get_log_state().await
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.0.save_vote(vote).await
+        let started = Instant::now();
+        self.log.save_vote(vote).await?;
+        self.election_hold.record(vote.leader_id, started.elapsed());
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.0.save_committed(committed).await
+        self.log.save_committed(committed).await
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        self.0.read_committed().await
+        self.log.read_committed().await
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
@@ -176,14 +189,14 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.0.append(entries, callback).await
+        self.log.append(entries, callback).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.0.truncate_after(last).await
+        self.log.truncate_after(last).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.0.purge(upto).await
+        self.log.purge(upto).await
     }
 }

@@ -11,6 +11,7 @@ use super::LogReader;
 use super::commit_demand::CommitDemand;
 use super::pacing::Pacing;
 use super::view::Cluster;
+use crate::consensus::election_hold::ElectionHold;
 use crate::consensus::{Timers, Types};
 use crate::host::space::Space;
 use crate::transport::exchange::Exchange;
@@ -24,6 +25,7 @@ pub struct Network {
     pub(crate) log: LogReader,
     pub(crate) space: Arc<Space>,
     pub(crate) timers: Timers,
+    pub(crate) election_hold: Arc<ElectionHold>,
     pub(crate) commit_demand: CommitDemand,
     pub(crate) pacing: Arc<Pacing>,
 }

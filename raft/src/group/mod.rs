@@ -57,6 +57,7 @@ use self::view::Cluster;
 use self::working_clock::WorkingClock;
 use self::writer::{Propose, Writer};
 use crate::consensus::codec::Codec;
+use crate::consensus::election_hold::ElectionHold;
 use crate::consensus::handle::Handle;
 use crate::consensus::{LogId, Types, Vote};
 use crate::host::clock::ClusterClock;
@@ -97,6 +98,7 @@ pub struct Group {
     pub(crate) stale_candidate: watch::Sender<Option<NodeId>>,
     /// Restricts the replica's votes after an unclean stop.
     pub(crate) survey: Survey,
+    election_hold: Arc<ElectionHold>,
     /// The leader changes that this replica has observed.
     pub(crate) leader_changes: Arc<LeaderChanges>,
     /// The number of incoming snapshots that were interrupted or rejected.
@@ -186,6 +188,7 @@ impl Group {
             arrival: Arc::new(Semaphore::new(1)),
             stale_candidate: watch::Sender::default(),
             survey: Survey::default(),
+            election_hold: network.election_hold,
             leader_changes,
             arrivals_failed: Counter::default(),
             commits,
@@ -222,6 +225,11 @@ impl Group {
     /// Whether the replica's survey lets it vote for a candidate with this last log id (C7).
     pub(crate) fn may_vote_for(&self, last_log_id: Option<LogId>) -> bool {
         self.survey.allows(last_log_id, self.shared.cluster.view().voters(self.gid))
+    }
+
+    /// Whether the replica's last election is slow, and may still succeed.
+    pub(crate) fn awaits_election(&self) -> bool {
+        self.election_hold.is_active(self.committed())
     }
 
     /// Whether the replica was removed from the view while its node keeps running. Requests must

@@ -32,6 +32,9 @@ use crate::snapshot;
 /// How long openraft waits before it calls an unreachable member again.
 const BACKOFF: Duration = Duration::from_millis(100);
 
+/// How long a candidate waits for a vote. The voter syncs it first, and openraft counts a late one.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(12);
+
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
@@ -86,9 +89,9 @@ impl NetVote<Types> for Link {
     async fn vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        campaign::request_vote(self, &request, false, option.hard_ttl()).await
+        campaign::request_vote(self, &request, false, VOTE_TIMEOUT).await
     }
 
     async fn pre_vote(

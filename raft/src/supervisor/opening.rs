@@ -19,6 +19,7 @@ use disk::Fault;
 
 use super::{first_membership, verification};
 use crate::consensus::codec::Codec;
+use crate::consensus::election_hold::ElectionHold;
 use crate::consensus::handle::Handle;
 use crate::consensus::{Types, storage};
 use crate::group::commit_demand::CommitDemand;
@@ -233,10 +234,11 @@ impl Node {
             log: log.reader(),
             space: Arc::clone(&self.space),
             timers: self.options.timers,
+            election_hold: Arc::new(ElectionHold::new(self.options.timers)),
             commit_demand: CommitDemand::default(),
             pacing: Arc::default(),
         };
-        let (log, machine) = storage::connect(log, store.clone());
+        let (log, machine) = storage::connect(log, store.clone(), Arc::clone(&network.election_hold));
         let raft = Raft::new(cluster.me, config, network.clone(), log, machine).await;
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;
