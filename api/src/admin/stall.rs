@@ -1,4 +1,4 @@
-//! Describes work that has stopped advancing on a node.
+//! Describes work that has waited too long on a node.
 
 use std::time::Duration;
 
@@ -24,10 +24,12 @@ pub enum Stage {
     Contact,
     /// Its connections with the leader.
     Forwarding,
-    /// Committed entries that it lacks.
+    /// Committed entries that it has not applied.
     Replication,
     /// On the leader: a majority that stores its entries.
     Commit,
+    /// The result of a write that it has received.
+    Write,
     /// A stage of a later release.
     #[serde(other)]
     Other,
@@ -44,6 +46,7 @@ impl Stage {
         Self::Forwarding,
         Self::Replication,
         Self::Commit,
+        Self::Write,
     ];
 
     /// Returns the stage's name in JSON, metrics and logs.
@@ -57,6 +60,7 @@ impl Stage {
             Self::Forwarding => "forwarding",
             Self::Replication => "replication",
             Self::Commit => "commit",
+            Self::Write => "write",
             Self::Other => "other",
         }
     }
@@ -72,6 +76,7 @@ impl Stage {
             Self::Forwarding => "its connections with the leader are blocked",
             Self::Replication => "it lacks committed entries",
             Self::Commit => "no majority stores its entries",
+            Self::Write => "its writes wait too long",
             Self::Other => "its work does not advance",
         }
     }
@@ -87,7 +92,7 @@ impl Stage {
     }
 }
 
-/// Work of one node in one group that has not advanced for some seconds.
+/// Work of one node in one group that has waited for some seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]

@@ -25,8 +25,9 @@
 //! so this node's clients cannot lock them out.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -102,6 +103,9 @@ struct Lane {
     /// Held to add a unit or to take a batch.
     queue: Mutex<WriteQueue>,
     pipeline: Pipeline,
+    /// The number of the last unit that was queued, and of the last one with a definite result.
+    arrived: AtomicU64,
+    resolved: AtomicU64,
 }
 
 #[derive(Default)]
@@ -169,8 +173,13 @@ impl Writer {
         }
 
         let group = self.group;
+        let number = lane.arrived.fetch_add(1, Ordering::Relaxed) + 1;
         match tokio::time::timeout_at(deadline, response).await {
-            Ok(Ok(result)) => result,
+            Ok(Ok(unknown @ Err(Unavailable::Unknown { .. }))) => unknown,
+            Ok(Ok(result)) => {
+                lane.resolved.fetch_max(number, Ordering::Relaxed);
+                result
+            }
             // The task that held the unit is gone, so the process is stopping.
             Ok(Err(_)) => Err(Unavailable::Unknown { group, waited: timeout }),
             Err(_) => Err(give_up(&stage, group, timeout)),
@@ -180,6 +189,11 @@ impl Writer {
     /// Returns the number of commands that wait to be proposed.
     pub fn pending(&self) -> usize {
         [&self.writes, &self.renewals].iter().map(|lane| lane.queue.lock().commands).sum()
+    }
+
+    /// Returns the numbers of the writes since the last one that got a definite result.
+    pub(crate) fn unresolved(&self) -> Range<u64> {
+        self.writes.resolved.load(Ordering::Relaxed)..self.writes.arrived.load(Ordering::Relaxed)
     }
 
     /// Returns for how long the group has rejected all of this node's writes that need space.
@@ -308,7 +322,7 @@ pub(crate) fn are_renewals(commands: &[Bytes]) -> bool {
 impl Lane {
     fn new() -> Arc<Self> {
         let pipeline = Pipeline::new(GroupCommit::new(LINGER_FROM));
-        Arc::new(Self { queue: Mutex::default(), pipeline })
+        Arc::new(Self { queue: Mutex::default(), pipeline, arrived: 0.into(), resolved: 0.into() })
     }
 
     /// Takes the next batch and holds the slot for it. Frees the slot if the queue is empty.

@@ -49,6 +49,8 @@ pub struct Options {
     pub etcd_stores: Vec<String>,
     /// The heartbeat interval and the election timeouts.
     pub timers: Timers,
+    /// How long the node works on a client's request. Work that waits longer is too slow.
+    pub request_timeout: Duration,
     /// Sizes and thresholds of log, state and snapshots.
     pub storage: StorageOptions,
     /// The node's memory budgets.

@@ -1,7 +1,7 @@
 //! Decides whether a stalled node is at fault, which means that its group can do better without it.
 //!
-//! Overload advances, and elections and long entries delay every replica. So a wait counts only as
-//! far as it exceeds the waits of the other voters, and only for the time in which they could work.
+//! Overload, elections and long entries delay every replica. So a wait counts only as far as it
+//! exceeds the waits of the other voters, and only for the time in which they could work.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,8 +73,8 @@ impl Witnesses {
             worked_for >= margin && waited >= margin + 2 * witness.storage_wait
         };
         match stage {
-            // The cause may as well be a slow link, or the followers.
-            Stage::Commit => false,
+            // The cause may as well be overload, or the followers. See `tenure`.
+            Stage::Commit | Stage::Write => false,
             // A voter with a working leader also vouches for those that this node does not hear.
             _ if stage.depends_on_leader() => {
                 self.0.values().any(is_ahead)

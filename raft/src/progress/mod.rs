@@ -1,7 +1,7 @@
-//! Measures whether this node's work advances, and makes it step aside if only its own does not.
+//! Measures how long this node's work waits, and makes it step aside if only its own waits long.
 //!
-//! A *wait* is the time for which pending work has not advanced, at one of the `stages` of one
-//! group. A node is *stalled* once a wait reaches [`crate::Timers::stall_timeout`].
+//! A *wait* is the age of the oldest pending work at one of the `stages` of one group.
+//! A node is *stalled* once a wait reaches [`crate::Timers::stall_timeout`].
 //! Nodes exchange their waits in hellos, and `blame` decides whether a stalled node is *at fault*.
 //! The result is the node's [`Standing`], which elections, requests and probes follow.
 //!
@@ -57,6 +57,8 @@ struct Monitor {
     /// Ignores the faults of other nodes: two leaders with a broken link between them are both at
     /// fault until they yield.
     fitness: Readiness,
+    /// Whether some replica had not caught up since the start, at the last tick.
+    was_behind: bool,
     /// The stages that were logged for each stalled node.
     logged: BTreeMap<String, BTreeSet<Stage>>,
 }
@@ -109,6 +111,13 @@ impl Monitor {
         let is_unheard = |(_, group): (_, &Tracker)| !group.hears_majority;
         standing.is_cut_off = self.groups.range(..=GroupId::META).any(is_unheard)
             && self.groups.range(GroupId(1)..).any(is_unheard);
+
+        // Catching up after a start has a check of its own, and its end is no passing recovery.
+        let is_behind = !tick.node.behind.lock().is_empty();
+        if std::mem::replace(&mut self.was_behind, is_behind) && !is_behind {
+            self.readiness = Readiness::default();
+            self.fitness = Readiness::default();
+        }
 
         let others = tick.links.reports().filter(|report| report.has_fault()).count();
         let most_are_at_fault = 2 * (others + 1) > tick.view.nodes.len();

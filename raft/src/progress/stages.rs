@@ -28,6 +28,9 @@ pub(super) struct Stages {
     apply: Stopwatch,
     replication: Stopwatch,
     commit: Stopwatch,
+    writes: Stopwatch,
+    /// Runs since the last write arrived.
+    last_write: Stopwatch,
     contact: Duration,
     /// Runs while the route of requests has no leader.
     pub(super) unled: Stopwatch,
@@ -45,7 +48,7 @@ impl Stages {
         replica: Option<&Group>,
     ) -> Waits {
         let leader = tick.cluster.leader(gid);
-        let unled = self.unled.sample(leader.is_none().then_some(0), tick.timeout);
+        let unled = self.unled.sample_step(leader.is_none().then_some(0), tick.timeout);
         let other_leader = leader.filter(|leader| *leader != tick.cluster.me);
         let forwarding = other_leader.map(|leader| tick.links.blocked(leader));
         // A node that reaches the leader needs no other link.
@@ -60,14 +63,19 @@ impl Stages {
             waits.extend(self.sample_storage(tick, group));
             waits.extend(self.sample_raft(tick, voters, group));
         }
+
+        let has_leader = waits.get(&Stage::Contact).is_some_and(|waited| *waited < tick.timeout);
+        waits.insert(Stage::Write, self.sample_writes(tick, gid, has_leader));
         waits
     }
 
     fn sample_storage(&mut self, tick: &Tick<'_>, group: &Group) -> [(Stage, Duration); 3] {
-        let sync = self.sync.sample(tick.log_progress, tick.timeout);
-        let identity = self.identity.sample(tick.node.registry.writes.progress(), tick.timeout);
-        let checkpoint = self.checkpoint.sample(group.store.checkpoint_progress(), tick.timeout);
-        let apply = self.apply.sample(group.store.progress(), tick.timeout);
+        let sync = self.sync.sample_step(tick.log_progress, tick.timeout);
+        let identity =
+            self.identity.sample_step(tick.node.registry.writes.progress(), tick.timeout);
+        let checkpoint =
+            self.checkpoint.sample_step(group.store.checkpoint_progress(), tick.timeout);
+        let apply = self.apply.sample_step(group.store.progress(), tick.timeout);
 
         // Only a long entry excuses other replicas for long. A disk that has hung says nothing
         // about theirs, and it has held up the state too.
@@ -103,19 +111,27 @@ impl Stages {
         };
         self.contact = since_contact.unwrap_or(Duration::MAX).min(self.contact + TICK);
 
-        // A long message advances the replica while it arrives, unless it will be rejected again.
-        let source = leader.and_then(|leader| tick.view.peers.get(&leader));
-        let received = source.filter(|_| self.leader_committed > committed).map(|peer| {
-            let arrived = tick.node.peers.traffic(&peer.name).large_reads.get();
-            let arrived = if group.lacks_space() { 0 } else { arrived };
-            committed + group.appended_bytes() + arrived
-        });
-        let has_uncommitted = leads && metrics.last_log_index > Some(committed);
+        let follows = leader.is_some() && !leads;
+        let unapplied = if follows { group.applied_index()..self.leader_committed } else { 0..0 };
+        let uncommitted = if leads { committed..metrics.last_log_index.unwrap_or(0) } else { 0..0 };
         [
             (Stage::Contact, self.contact),
-            (Stage::Replication, self.replication.sample(received, tick.timeout)),
-            (Stage::Commit, self.commit.sample(has_uncommitted.then_some(committed), tick.timeout)),
+            (Stage::Replication, self.replication.sample(unapplied, tick.timeout)),
+            (Stage::Commit, self.commit.sample(uncommitted, tick.timeout)),
         ]
+    }
+
+    /// Returns the age of the oldest write without a result. One that has timed out still counts,
+    /// until a later one gets a result or clients stop writing.
+    fn sample_writes(&mut self, tick: &Tick<'_>, gid: GroupId, has_leader: bool) -> Duration {
+        let local = tick.view.serving(gid).map(|group| &group.writer);
+        let writer = local.or_else(|| tick.view.remotes.get(&gid).map(|remote| &remote.writer));
+        let unresolved = writer.map_or(0..0, |writer| writer.unresolved());
+
+        let since_last = self.last_write.sample_step(Some(unresolved.end), tick.timeout);
+        let is_recent = since_last < tick.node.options.request_timeout + tick.timeout / 2;
+        let pending = if has_leader && is_recent { unresolved } else { 0..0 };
+        self.writes.sample(pending, tick.timeout)
     }
 
     /// Returns the longest waits for storage that have ended recently.

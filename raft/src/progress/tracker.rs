@@ -98,8 +98,13 @@ impl Tracker {
     /// Returns the first stage at which this node is stalled, and the others are not.
     fn blamed_stage(&self, tick: &Tick<'_>, voters: &Voters) -> Option<Stage> {
         let blamed = self.waits.iter().find(|&(&stage, &waited)| {
-            // Probes need this long to show whether the leader's other links are blocked too.
-            let margin = if stage == Stage::Forwarding { 2 * tick.timeout } else { tick.timeout };
+            let margin = match stage {
+                // Probes need this long to show whether the leader's other links are blocked too.
+                Stage::Forwarding => 2 * tick.timeout,
+                // A replica that lags by less still serves reads in time.
+                Stage::Replication => tick.node.options.request_timeout.max(tick.timeout),
+                _ => tick.timeout,
+            };
             self.witnesses.blame(tick.cluster.me, voters, stage, waited, margin)
         });
         blamed.map(|(stage, _)| *stage)

@@ -106,6 +106,7 @@ impl Fixture {
             groups: 1,
             settings: api::cluster::Settings::default(),
             etcd_stores: Vec::new(),
+            request_timeout: api::limits::REQUEST_TIMEOUT_DEFAULT,
             founding_delay: Duration::ZERO,
             finish_upgrade_after: None,
             rejoin: false,

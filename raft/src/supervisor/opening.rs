@@ -238,7 +238,8 @@ impl Node {
             commit_demand: CommitDemand::default(),
             pacing: Arc::default(),
         };
-        let (log, machine) = storage::connect(log, store.clone(), Arc::clone(&network.election_hold));
+        let (log, machine) =
+            storage::connect(log, store.clone(), Arc::clone(&network.election_hold));
         let raft = Raft::new(cluster.me, config, network.clone(), log, machine).await;
         let raft =
             raft.map_err(|why| OpenError::Consensus { group: gid, what: why.to_string() })?;

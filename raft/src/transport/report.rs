@@ -18,7 +18,7 @@ pub(crate) struct ProgressReport {
     pub(crate) horizons_ms: BTreeMap<GroupId, u64>,
 }
 
-/// For how long pending work has not advanced.
+/// The age of the oldest pending work at one stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wait {
     pub(crate) group: GroupId,

@@ -13,16 +13,11 @@ use runtime::meter::{Counter, DurationHistogram};
 
 use crate::transport::BoxStream;
 
-/// A read of this size has more than heartbeats and hellos.
-const LARGE_READ_BYTES: usize = 4 << 10;
-
 /// The meters of all connections to and from one peer.
 #[derive(Default)]
 pub(crate) struct Traffic {
     sent: Counter,
     received: Counter,
-    /// Grows while entries or a snapshot arrive, long before a whole message has.
-    pub(crate) large_reads: Counter,
     pub(crate) failed_hellos: Counter,
     pub(crate) round_trips: DurationHistogram,
 }
@@ -66,9 +61,6 @@ impl AsyncRead for CountedStream {
         Pin::new(&mut self.stream).poll_read(context, buffer).map_ok(|()| {
             let bytes = buffer.filled().len() - before;
             self.traffic.received.add_many(bytes as u64);
-            if bytes >= LARGE_READ_BYTES {
-                self.traffic.large_reads.add();
-            }
         })
     }
 }

@@ -343,6 +343,7 @@ impl SimNode {
             seeds: names.map(|name| (name.clone(), format!("{name}:{PEER_PORT}"))).collect(),
             settings: settings.cluster,
             etcd_stores: Vec::new(),
+            request_timeout: api::limits::REQUEST_TIMEOUT_DEFAULT,
             founding_delay: if incarnation == 0 { Duration::ZERO } else { BOOTSTRAP_DELAY },
             finish_upgrade_after: Some(Duration::ZERO),
             rejoin: false,

@@ -109,6 +109,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         zone,
         etcd_stores: etcd.listeners.iter().map(|listener| listener.collection.clone()).collect(),
         timers,
+        request_timeout: server.request_timeout,
         storage,
         memory,
     };
