@@ -15,6 +15,8 @@ use crate::group::view::Cluster;
 pub struct Standing {
     /// The groups that can work without this node while it is stalled, each with the stalled stage.
     pub faults: BTreeMap<GroupId, Stage>,
+    /// The groups that this node leaves to another leader, because their writes time out.
+    pub resigning: BTreeSet<GroupId>,
     /// The groups in which this node has had no working leader for the stall timeout.
     pub leaderless: BTreeSet<GroupId>,
     /// Whether this node has been at fault for so long that it gives up its other leaderships.
@@ -28,7 +30,8 @@ pub struct Standing {
 impl Standing {
     /// Whether the replica sends nothing as a leader or a candidate, so that another one leads.
     pub(crate) fn is_silent(&self, group: GroupId) -> bool {
-        self.faults.get(&group).is_some_and(|stage| !stage.depends_on_leader())
+        let is_faulty = self.faults.get(&group).is_some_and(|stage| !stage.depends_on_leader());
+        is_faulty || self.resigning.contains(&group)
     }
 
     /// Whether requests go to the group's other replicas, as if this node had none.

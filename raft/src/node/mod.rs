@@ -87,6 +87,8 @@ pub struct Node {
     pub(crate) progress: Mutex<Option<ProgressReport>>,
     /// When this node was last found to be too slow for a group that it led.
     pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
+    /// When this node last yielded a group because its writes timed out.
+    pub(crate) resigned_at: Mutex<Option<tokio::time::Instant>>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
     /// The record of the last stop, if that was clean.
@@ -146,6 +148,7 @@ impl Node {
             shrinking_until: Mutex::default(),
             progress: Mutex::default(),
             slow_at: Mutex::default(),
+            resigned_at: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
             clean_stop,
@@ -317,7 +320,12 @@ impl Node {
     /// Whether this node is at fault, or was recently too slow for a group that it led.
     pub fn avoids_leading(&self) -> bool {
         self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
+            || self.has_resigned()
             || self.member.get().is_some_and(|cluster| !cluster.view().standing.faults.is_empty())
+    }
+
+    fn has_resigned(&self) -> bool {
+        self.resigned_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
     }
 
     /// Adopts the topology in the meta group's state. Fails until the bootstrap is recorded there.

@@ -3,6 +3,7 @@
 //! A *wait* is the age of the oldest pending work at one of the `stages` of one group.
 //! A node is *stalled* once a wait reaches [`crate::Timers::stall_timeout`].
 //! Nodes exchange their waits in hellos, and `blame` decides whether a stalled node is *at fault*.
+//! A leader whose writes time out may also end its `tenure` without being at fault.
 //! The result is the node's [`Standing`], which elections, requests and probes follow.
 //!
 //! # Invariants
@@ -17,6 +18,7 @@ pub(crate) mod probes;
 mod readiness;
 mod stages;
 mod stopwatch;
+mod tenure;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,6 +104,7 @@ impl Monitor {
             let group = self.groups.entry(gid).or_default();
             group.sample(tick, gid, slice::from_ref(&placement.settled_voters));
             standing.faults.extend(group.fault.map(|stage| (gid, stage)));
+            standing.resigning.extend(group.tenure.yields().then_some(gid));
             let is_unled = group.leaderless_for(standing.bypasses(gid)) >= tick.timeout;
             if is_unled || !group.hears_majority || standing.rejects(gid) {
                 standing.leaderless.insert(gid);

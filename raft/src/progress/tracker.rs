@@ -11,6 +11,7 @@ use api::stall::Stage;
 use super::blame::Witnesses;
 use super::horizon::Horizon;
 use super::stages::{Stages, Waits};
+use super::tenure::{Observation, Tenure};
 use super::{TICK, Tick};
 use crate::group::Group;
 use crate::transport::report::Wait;
@@ -30,6 +31,7 @@ pub(super) struct Tracker {
     returns_at: Option<u64>,
     pub(super) hears_majority: bool,
     pub(super) horizon: Horizon,
+    pub(super) tenure: Tenure,
 }
 
 impl Tracker {
@@ -68,6 +70,60 @@ impl Tracker {
         if leads && blamed.is_some_and(|stage| !stage.depends_on_leader()) {
             *tick.node.slow_at.lock() = Some(Instant::now());
         }
+
+        if leads {
+            self.sample_tenure(tick, gid, voters);
+        } else {
+            self.tenure = Tenure::default();
+        }
+    }
+
+    fn sample_tenure(&mut self, tick: &Tick<'_>, gid: GroupId, voters: &Voters) {
+        let had_yielded = self.tenure.yields();
+        let seen = self.observe_writes(tick, gid, voters);
+        self.tenure.sample(tick.cluster.me, seen, tick.timeout, tick.node.options.request_timeout);
+
+        if self.tenure.yields() && !had_yielded {
+            tracing::warn!(
+                group = %gid,
+                "writes time out although the followers keep up; yielding leadership"
+            );
+            *tick.node.resigned_at.lock() = Some(Instant::now());
+        }
+    }
+
+    /// Collects the waits of the group's writes on all nodes, and whether another could lead.
+    fn observe_writes(&self, tick: &Tick<'_>, gid: GroupId, voters: &Voters) -> Observation {
+        let me = tick.cluster.me;
+        let waits_of =
+            |id| tick.links.report(id).into_iter().flat_map(|report| report.waits_in(gid));
+        let reported = tick.view.peers.keys().filter_map(|&id| {
+            let write = waits_of(id).find(|wait| wait.stage == Stage::Write)?;
+            Some((id, write.waited))
+        });
+
+        let mut seen = Observation::default();
+        for (id, waited) in reported.chain([(me, self.waited(Stage::Write))]) {
+            seen.longest_wait = seen.longest_wait.max(waited);
+            seen.waiting.extend((waited >= tick.timeout / REPORTED_PARTS).then_some(id));
+        }
+
+        // A slow sync delays every write, whereas a checkpoint runs in the background.
+        let is_slow = |wait: &Wait| {
+            wait.stage == Stage::Sync
+                || (wait.stage <= Stage::Network && wait.waited >= tick.timeout)
+        };
+        let keeps_up = |id| {
+            tick.links.report(id).is_some()
+                && !waits_of(id).any(is_slow)
+                && !tick.node.space.disks.is_short(id)
+        };
+        let hellos =
+            majority::ids(voters).into_iter().filter_map(|id| tick.view.hello_response(id));
+        let (unfit, fit): (Vec<_>, Vec<_>) = hellos.partition(|hello| hello.slow_disk);
+        seen.has_successor = !fit.is_empty() && majority::agrees(voters, keeps_up);
+        seen.follows_a_slow_leader = !unfit.is_empty();
+        seen
     }
 
     /// Keeps the replica's working clock running, unless renewals wait here or on the leader.
