@@ -84,6 +84,7 @@ pub mod record;
 mod recovery;
 pub mod scrub;
 mod sizes;
+mod slow_syncs;
 mod span;
 pub mod stop;
 pub mod store;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak, mpsc};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use api::GroupId;
@@ -99,6 +99,7 @@ impl Wal {
             queue: Queue::new(&options),
             watermarks: Mutex::default(),
             sync: DurationHistogram::default(),
+            slow_syncs: Mutex::default(),
             entries: SizeHistogram::default(),
             stays_unclean: false.into(),
             on_fault: Box::new(on_fault),
@@ -163,6 +164,11 @@ impl Wal {
     /// While writes wait for the disk, returns a number that changes with each finished sync.
     pub fn progress(&self) -> Option<u64> {
         self.inner.shared.queue.progress()
+    }
+
+    /// Returns how long a sync takes, if all recent ones were slow.
+    pub fn slow_sync(&self) -> Option<Duration> {
+        self.inner.shared.slow_syncs.lock().report(Instant::now())
     }
 
     /// Returns the logs' metrics. Blocks on the disk briefly.

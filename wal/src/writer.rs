@@ -34,6 +34,7 @@ use crate::flushed::Flushed;
 use crate::identity;
 use crate::key::Key;
 use crate::queue::{Op, Queue, Taken};
+use crate::slow_syncs::SlowSyncs;
 use crate::stop::Stop;
 use crate::store::{Change, Store, Table};
 
@@ -50,6 +51,8 @@ pub(crate) struct Shared {
     pub(crate) watermarks: Mutex<BTreeMap<GroupId, Flushed>>,
     /// How long each batch took to write and sync.
     pub(crate) sync: DurationHistogram,
+    /// Held only to record a sync or to read the result.
+    pub(crate) slow_syncs: Mutex<SlowSyncs>,
     /// How many entries each batch held.
     pub(crate) entries: SizeHistogram,
     /// Whether a close leaves out the marker of a clean shutdown.
@@ -211,6 +214,7 @@ impl Writer {
         CrashPoint::LogSynced.reached();
         self.synced_in = started.elapsed();
         self.shared.sync.record(self.synced_in);
+        self.shared.slow_syncs.lock().record(self.synced_in, started);
         let is_entry = |change: &&Change| matches!(change, Change::Put { table: Table::Log, .. });
         self.shared.entries.record(changes.iter().filter(is_entry).count());
         Ok(())

@@ -37,8 +37,8 @@ use crate::cluster::{GroupState, WarningCode};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
     /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
-    /// `certificate`, `quota`, `too_few_zones`, `zones_pending`, `leader_zone_empty`,
-    /// `spare_nodes`, `unused_group` or `upgrade_open`.
+    /// `slow_leader`, `certificate`, `quota`, `too_few_zones`, `zones_pending`,
+    /// `leader_zone_empty`, `spare_nodes`, `unused_group` or `upgrade_open`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -63,6 +63,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .chain(report.snapshot_warnings.iter().map(|message| notice("snapshot", message)))
         .chain(report.lease_warnings.iter().map(|message| notice("lease", message)))
         .chain(report.repair_warnings.iter().map(|message| notice("repair", message)))
+        .chain(stalls::notices(report))
         .chain(certificates::notices(report))
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .chain(placement::notices(report))

@@ -133,6 +133,12 @@ pub struct Diagnostics {
     /// The stalls of this node, and those that its peers have reported to it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<Stall>,
+    /// How long a sync of the node's log takes, if all recent ones took 250 ms or more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow_sync_ms: Option<u64>,
+    /// Whether the node has yielded a group in the last ten minutes, because its writes timed out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_resigned: bool,
     /// The damage that the node has found in the last 24 hours, and any that it still repairs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repairs: Vec<Repair>,

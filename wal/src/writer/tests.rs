@@ -30,6 +30,7 @@ impl Bench {
             queue: Queue::new(&options),
             watermarks: Mutex::default(),
             sync: DurationHistogram::default(),
+            slow_syncs: Mutex::default(),
             entries: SizeHistogram::default(),
             stays_unclean: false.into(),
             on_fault: Box::new(move |_fault| {

@@ -26,7 +26,7 @@ pub const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
 /// leader changes.
 pub const RECENT_ELECTIONS_MAX: u32 = 7;
 
-/// Synchronized clocks differ by far less. At five seconds, nodes reject the proxy's requests.
+/// Synchronized clocks differ by far less.
 const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
 /// The hint for a cluster without a data group.

@@ -106,6 +106,12 @@ pub struct Report {
     /// The stalls that no other problem explains, sorted by node and group.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<Stall>,
+    /// The milliseconds that a sync takes on each node with a slow disk.
+    #[serde(skip)]
+    pub slow_syncs_ms: BTreeMap<String, u64>,
+    /// The nodes that have recently yielded a group, because its writes timed out.
+    #[serde(skip)]
+    pub resigned: BTreeSet<String>,
 }
 
 /// An endpoint that was queried.
