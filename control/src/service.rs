@@ -142,6 +142,10 @@ impl Monitor for Control {
         self.node.member.get().is_some_and(|cluster| cluster.view().standing.is_stalled())
     }
 
+    fn cluster_time_ms(&self) -> u64 {
+        self.node.cluster_time_ms()
+    }
+
     fn lacks_leader(&self, collection: &str) -> bool {
         coordination::local_store::lacks_leader(&self.node, collection)
     }

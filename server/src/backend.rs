@@ -113,6 +113,7 @@ backend! {
         fn readiness() -> Vec<Check>;
         fn is_cut_off() -> bool;
         fn is_stalled() -> bool;
+        fn cluster_time_ms() -> u64;
         fn lacks_leader(collection: &str) -> bool;
         fn group_of(collection: &str, key: Option<&[u8]>) -> Option<GroupId>;
         fn metrics() -> Metrics;

@@ -25,6 +25,9 @@ pub trait Monitor {
     /// Whether this node fails requests that another node may serve: it is cut off, or at fault.
     fn is_stalled(&self) -> bool;
 
+    /// Returns the wall time that a majority of the nodes supports, in milliseconds since 1970.
+    fn cluster_time_ms(&self) -> u64;
+
     /// Whether this node has had no working leader of an ordered collection for some seconds.
     fn lacks_leader(&self, collection: &str) -> bool;
 

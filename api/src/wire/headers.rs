@@ -44,6 +44,9 @@ pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 /// Present in every response of a node that fails requests which another node may serve.
 pub const STALLED: HeaderName = HeaderName::from_static("rdb-stalled");
 
+/// The cluster's time in milliseconds since 1970, in the response to a readiness check.
+pub const TIME: HeaderName = HeaderName::from_static("rdb-time");
+
 /// A capacity that fits the headers of most messages, so that their map need not grow.
 pub const USUAL: usize = 12;
 

@@ -307,6 +307,12 @@ impl Node {
         self.clock.wall_ms()
     }
 
+    /// Returns this machine's wall time, corrected if the majority of the nodes contradicts it.
+    pub fn cluster_time_ms(&self) -> u64 {
+        let Some(cluster) = self.member.get() else { return self.wall_ms() };
+        self.clock.stamp_ms(cluster.me, cluster.view().voters(GroupId::META))
+    }
+
     /// Requests a snapshot of every local group, covering everything that is applied now.
     pub fn request_snapshots(&self) -> Result<SnapshotRequested, Unavailable> {
         let cluster = self.cluster()?;

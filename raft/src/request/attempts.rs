@@ -172,7 +172,7 @@ impl Attempts {
         group_time_ms.saturating_sub(age_ms.unsigned_abs())
     }
 
-    /// Returns how long ago the proxy sent the request, comparing its clock with this node's.
+    /// Returns how long ago the proxy sent the request, comparing its clock with the cluster's.
     fn age_ms(&self, wall_ms: u64) -> Option<i64> {
         Some(wall_ms.cast_signed().wrapping_sub(self.sent_at_ms?.cast_signed()))
     }

@@ -5,6 +5,7 @@
 //! requests. Neither requires a leader, or a single election would take every node out of a proxy.
 
 use api::service::Check;
+use api::wire::headers::TIME;
 use axum::http::StatusCode;
 
 use crate::http::error::HttpError;
@@ -38,7 +39,8 @@ pub(crate) async fn ready(request: Request<'_>) -> Result<Reply, HttpError> {
     }
 
     let (status, text) = report(&checks, Query::has(query, "verbose"));
-    Ok(Reply::text(status, text))
+    let time_ms = request.state().service.cluster_time_ms();
+    Ok(Reply::text(status, text).with_number(TIME, Some(time_ms)))
 }
 
 /// Returns the node's readiness checks, and the listener's.

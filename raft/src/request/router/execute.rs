@@ -91,13 +91,13 @@ impl Router {
                 UNKNOWN_MS
             } else {
                 *issued_at_ms.get_or_insert_with(|| {
-                    attempts.issue_time(owner.group.time().now_ms(), self.node.wall_ms())
+                    attempts.issue_time(owner.group.time().now_ms(), self.node.cluster_time_ms())
                 })
             };
 
             // The clock is read after the issue time was chosen, in case the node was paused in
             // between (U4).
-            let wall_ms = self.node.wall_ms();
+            let wall_ms = self.node.cluster_time_ms();
             let header = header(attempts, issued, fingerprint, owner.shard, collection);
             let command = proposal.encode(cluster, header, attempts);
 
@@ -116,7 +116,7 @@ impl Router {
                     continue;
                 }
                 AttemptResult::Restamp(now_ms) => {
-                    issued_at_ms = Some(attempts.issue_time(now_ms, self.node.wall_ms()));
+                    issued_at_ms = Some(attempts.issue_time(now_ms, self.node.cluster_time_ms()));
                     if issued == UNKNOWN_MS {
                         continue;
                     }

@@ -182,6 +182,11 @@ impl Monitor for Fake {
         self.is_cut_off()
     }
 
+    fn cluster_time_ms(&self) -> u64 {
+        let now = std::time::UNIX_EPOCH.elapsed().expect("the clock is after 1970");
+        now.as_millis().try_into().expect("the time fits")
+    }
+
     fn lacks_leader(&self, _: &str) -> bool {
         self.is_cut_off()
     }
