@@ -7,7 +7,8 @@
 //!
 //! * `link`: the persistent connection to one node, and its health checks.
 //! * `stream`: multiplexes small requests over one stream of that connection.
-//! * `nodes`: tracks the list of nodes, and picks the node for the next attempt.
+//! * `avoidance`: keeps requests away from a node that has failed or delayed some.
+//! * `nodes`: tracks the list of nodes and their time, and picks the node for the next attempt.
 //! * `request`: buffers a request so that it can be sent again.
 //! * `relay`: the retry loop.
 //! * `response`: reads a node's response into memory.
@@ -32,6 +33,7 @@
 //! its own errors, and to recognize gRPC calls and routes that older nodes handle differently.
 //! It buffers whole responses, so it rejects watches. The proxy sends those directly to the nodes.
 
+mod avoidance;
 mod buffer;
 mod error;
 mod link;

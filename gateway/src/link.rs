@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::wire::headers::STALLED;
+use api::wire::headers::{STALLED, TIME};
 use certificates::{Reloading, handshake};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
@@ -24,6 +24,7 @@ use tokio_rustls::TlsConnector;
 use tracing::{info, warn};
 
 use crate::Body;
+use crate::avoidance::Avoidance;
 use crate::request::PendingRequest;
 use crate::response::{self, HttpResponse};
 use crate::stream::Stream;
@@ -41,6 +42,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval and timeout of `/readyz` checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A check shares its connection with the requests. If it takes this long, so do they.
+const CHECK_DELAYED: Duration = Duration::from_millis(500);
 
 /// How often a waiting request looks at its node's health. A stalled node would hold it for the
 /// whole request timeout, which is longer than many leases last.
@@ -70,6 +74,10 @@ pub(crate) struct NodeLink {
     session: Mutex<Option<Arc<Session>>>,
     /// The result of the last check. Locked only to copy or replace it.
     health: Mutex<Health>,
+    /// The cluster's time in the last check, and when it arrived. Locked likewise.
+    time: Mutex<Option<(u64, Instant)>>,
+    /// Locked only to read it, or to begin a period.
+    avoidance: Mutex<Avoidance>,
 }
 
 /// How well a connected node serves, best first.
@@ -107,13 +115,40 @@ pub(crate) enum Attempt {
 
 impl NodeLink {
     pub(crate) fn to(node: Node, tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
-        Self { node, tls, budget, session: Mutex::default(), health: Mutex::new(Health::NotReady) }
+        Self {
+            node,
+            tls,
+            budget,
+            session: Mutex::default(),
+            health: Mutex::new(Health::NotReady),
+            time: Mutex::default(),
+            avoidance: Mutex::default(),
+        }
     }
 
     /// Returns the node's health, if it is connected.
     pub(crate) fn health(&self) -> Option<Health> {
         let is_open = self.session.lock().is_some();
         is_open.then(|| *self.health.lock())
+    }
+
+    /// Returns the cluster's time according to this node. Releases up to 0.5.0 do not tell it.
+    pub(crate) fn time_ms(&self) -> Option<u64> {
+        let (time_ms, at) = (*self.time.lock())?;
+        time_ms.checked_add(at.elapsed().as_millis().try_into().ok()?)
+    }
+
+    /// Whether the node has recently failed or delayed requests.
+    pub(crate) fn is_avoided(&self) -> bool {
+        self.avoidance.lock().is_active()
+    }
+
+    /// Prefers other nodes for a while, whatever this one's checks say.
+    pub(crate) fn avoid(&self, reason: &str) {
+        let begun = self.avoidance.lock().begin();
+        if let Some(period) = begun {
+            info!(node = self.node.name, reason, ?period, "avoiding a node");
+        }
     }
 
     /// Avoids the node until its next check, because a response has shown that it is stalled.
@@ -248,8 +283,9 @@ impl NodeLink {
         *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
             while !session.stream.as_ref().is_some_and(Stream::has_ended) {
-                let health = timeout(CHECK_TIMEOUT, check(session.connection.clone())).await;
-                *self.health.lock() = health.unwrap_or(Health::NotReady);
+                let (health, time_ms) = self.timed_check(&session).await;
+                *self.health.lock() = health;
+                *self.time.lock() = time_ms.map(|time_ms| (time_ms, Instant::now()));
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -258,6 +294,19 @@ impl NodeLink {
             () = checks => {}
         }
         *self.session.lock() = None;
+        *self.time.lock() = None;
+    }
+
+    /// Checks the node, and avoids it as soon as that takes long.
+    async fn timed_check(&self, session: &Session) -> (Health, Option<u64>) {
+        let mut checking = pin!(check(session.connection.clone()));
+        if let Ok(checked) = timeout(CHECK_DELAYED, &mut checking).await {
+            return checked;
+        }
+
+        self.avoid("it responds slowly");
+        let checked = timeout(CHECK_TIMEOUT.saturating_sub(CHECK_DELAYED), checking).await;
+        checked.unwrap_or((Health::NotReady, None))
     }
 }
 
@@ -285,12 +334,17 @@ async fn wait(
     }
 }
 
-async fn check(mut connection: SendRequest<Body>) -> Health {
+/// Returns the node's health and, if it is ready, the cluster's time.
+async fn check(mut connection: SendRequest<Body>) -> (Health, Option<u64>) {
     let request = Request::get("https://node/readyz?serving").body(Body::empty());
     let response = connection.send_request(request.expect("a constant request is valid")).await;
-    match response.ok().filter(|response| response.status() == StatusCode::OK) {
-        Some(response) if response.headers().contains_key(STALLED) => Health::Stalled,
-        Some(_) => Health::Serving,
-        None => Health::NotReady,
-    }
+    let Some(response) = response.ok().filter(|response| response.status() == StatusCode::OK)
+    else {
+        return (Health::NotReady, None);
+    };
+
+    let headers = response.headers();
+    let health = if headers.contains_key(STALLED) { Health::Stalled } else { Health::Serving };
+    let time_ms = headers.get(TIME).and_then(|time| time.to_str().ok()?.parse().ok());
+    (health, time_ms)
 }

@@ -1,10 +1,11 @@
 //! Tracks the list of nodes, and picks the node for each attempt.
 //!
-//! The leader named in the last response is tried first, which saves forwarding. This is only an
-//! optimization: any node serves any request.
+//! The leader named in the last response is tried first, unless it is avoided. That saves
+//! forwarding, and is only an optimization: any node serves any request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::UNIX_EPOCH;
 
 use certificates::Reloading;
 use hyper::HeaderMap;
@@ -85,21 +86,35 @@ impl Nodes {
         }
     }
 
+    /// Returns the median of the nodes' times, because they judge a request's age by their own
+    /// median. This machine's clock stands in while no node tells the time.
+    pub(crate) fn time_ms(&self) -> u64 {
+        let mut times =
+            Vec::from_iter(self.links.read().iter().filter_map(|kept| kept.link.time_ms()));
+        times.sort_unstable();
+        let median = times.get(times.len().saturating_sub(1) / 2).copied();
+        // A clock before 1970 gives the time 0, which nodes reject with a clock error.
+        median.or_else(|| UNIX_EPOCH.elapsed().ok()?.as_millis().try_into().ok()).unwrap_or(0)
+    }
+
     /// Whether some node serves all requests.
     pub(crate) fn any_serves(&self) -> bool {
         self.links.read().iter().any(|kept| kept.link.health() == Some(Health::Serving))
     }
 
     /// Returns the first of the healthiest connected nodes from `index` on. Without a majority no
-    /// node is healthy, and stale reads must still get through.
+    /// node is healthy, and stale reads must still get through. An avoided node comes last among
+    /// its equals, so if all are equally slow, the order is the usual one.
     pub(crate) fn from(&self, index: usize) -> Option<(usize, Arc<NodeLink>)> {
         let links = self.links.read();
         let count = links.len();
         let in_turn = (index..index + count).map(|index| index % count);
         let in_turn = in_turn.filter_map(|index| Some((index, &links.get(index)?.link)));
-        let first_with = |health| in_turn.clone().find(|(_, link)| link.health() == Some(health));
-        let found =
-            [Health::Serving, Health::Stalled, Health::NotReady].into_iter().find_map(first_with);
-        found.map(|(index, link)| (index, Arc::clone(link)))
+        let ranked = in_turn.filter_map(|(index, link)| {
+            let rank = (link.health()?, link.is_avoided());
+            Some((rank, index, link))
+        });
+        let (_, index, link) = ranked.min_by_key(|(rank, ..)| *rank)?;
+        Some((index, Arc::clone(link)))
     }
 }

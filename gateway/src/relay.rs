@@ -37,11 +37,15 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after each round over all nodes.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The headers with the error code (HTTP, gRPC), and the codes of a node that is not serving.
+/// The headers with the error code (HTTP, gRPC).
 const ERRORS: [HeaderName; 2] = [error::ERROR, error::GRPC_ERROR];
-const UNAVAILABLE: [ErrorCode; 2] = [ErrorCode::NotReady, ErrorCode::Stopping];
 
-/// The codes with which a stalled node fails a request after waiting.
+/// The rejections that apply nothing, and that another node may not have. Rate limits, shares and
+/// overload are not among them: a retry would get around the former, and add to the latter.
+const NODE_SPECIFIC: [ErrorCode; 4] =
+    [ErrorCode::NotReady, ErrorCode::Stopping, ErrorCode::ProxyClock, ErrorCode::AuthOutdated];
+
+/// The codes with which a node fails a request after waiting.
 const STUCK: [ErrorCode; 4] =
     [ErrorCode::NoLeader, ErrorCode::Timeout, ErrorCode::OutcomeUnknown, ErrorCode::ShardMoving];
 
@@ -89,16 +93,9 @@ impl Relay {
         let mut losses = 0;
         let mut unrouted = 0;
 
+        pending.assign_id(self.nodes.time_ms());
         while pending.can_be_sent() {
-            let attempt = match self.nodes.from(index) {
-                Some((found, link)) => {
-                    index = found + 1;
-                    link.send(pending, || self.nodes.any_serves()).await
-                }
-                None => Attempt::Unsent,
-            };
-
-            match attempt {
+            match self.attempt(pending, &mut index).await {
                 // During an upgrade, another node may have the route.
                 Attempt::Response(response) if lacks_route(&response) && pending.is_new_route() => {
                     // That response would hide that an earlier attempt may have run.
@@ -119,11 +116,17 @@ impl Relay {
                     losses += 1;
                     last = Ok(response);
                 }
-                Attempt::Response(response) if !has_code(&response, &UNAVAILABLE) => {
+                Attempt::Response(response) if !has_code(&response, &NODE_SPECIFIC) => {
                     self.nodes.record_leader(response.headers());
                     return Ok(response);
                 }
-                Attempt::Response(response) => last = Ok(response),
+                Attempt::Response(response) => {
+                    // The clocks may have been corrected since the id was assigned.
+                    if has_code(&response, &[ErrorCode::ProxyClock]) {
+                        pending.assign_id(self.nodes.time_ms());
+                    }
+                    last = Ok(response);
+                }
                 Attempt::TooLong { succeeded: true } => return Err(error::RESULTS_TOO_LONG),
                 Attempt::TooLong { succeeded: false } => return Err(error::TOO_LONG),
                 Attempt::Unsent => {}
@@ -147,6 +150,30 @@ impl Relay {
             }
         }
         last
+    }
+
+    /// Sends the request to the best node from `index` on, and advances `index` past that node.
+    async fn attempt(&self, pending: &mut PendingRequest, index: &mut usize) -> Attempt {
+        let Some((found, link)) = self.nodes.from(*index) else { return Attempt::Unsent };
+        *index = found + 1;
+
+        let attempt = link.send(pending, || self.nodes.any_serves()).await;
+        if let Some(reason) = reason_to_avoid(&attempt) {
+            link.avoid(reason);
+        }
+        attempt
+    }
+}
+
+/// Says what went wrong, if the attempt's node or the path to it may be the cause.
+fn reason_to_avoid(attempt: &Attempt) -> Option<&'static str> {
+    match attempt {
+        Attempt::Lost | Attempt::TimedOut => Some("a request got no response"),
+        Attempt::Response(response) if has_code(response, &NODE_SPECIFIC) => {
+            Some("it rejected a request")
+        }
+        Attempt::Response(response) if has_code(response, &STUCK) => Some("a request timed out"),
+        Attempt::Response(_) | Attempt::TooLong { .. } | Attempt::Unsent => None,
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! gRPC calls are handled the same way, except that nodes of older releases ignore their ids.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::limits::ETCD_REQUEST_BYTES_MAX;
 use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
@@ -61,8 +61,7 @@ enum PendingBody {
 }
 
 impl PendingRequest {
-    /// Receives a request from the proxy and assigns its id. The body is streamed if it does not
-    /// fit into `budget`.
+    /// Receives a request from the proxy. The body is streamed if it does not fit into `budget`.
     pub(crate) async fn receive(
         request: Request<Arriving>,
         budget: &MemoryBudget,
@@ -88,10 +87,16 @@ impl PendingRequest {
             headers.remove(hop_header);
         }
 
-        // The id is assigned once, so every attempt carries the same one (H7).
-        headers.insert(PROXY_REQUEST, request_id());
         headers.remove(PROXY_REPEAT);
         Ok(Self { method: head.method, uri: node_uri(head.uri), headers, body })
+    }
+
+    /// Gives the request a new id, unless an attempt may have run under its present one (H7).
+    pub(crate) fn assign_id(&mut self, now_ms: u64) {
+        if !self.is_repeat() {
+            let id = format!("{now_ms}-{:032x}", rand::random::<u128>());
+            self.headers.insert(PROXY_REQUEST, id.try_into().expect("digits are ASCII"));
+        }
     }
 
     /// Whether the request is a gRPC call.
@@ -239,14 +244,6 @@ impl PendingBody {
 pub(crate) fn is_grpc(uri: &Uri) -> bool {
     [kv::PACKAGE_PATH, dkv::PATH].iter().any(|path| uri.path().starts_with(path))
         || etcd::is_grpc(uri.path())
-}
-
-/// Generates a request id from the current time and a random number.
-fn request_id() -> HeaderValue {
-    // A clock before 1970 gives the time 0, which nodes reject with a clock error.
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let id = format!("{}-{:032x}", now.as_millis(), rand::random::<u128>());
-    HeaderValue::try_from(id).expect("digits are ASCII")
 }
 
 /// Adds the scheme and authority that HTTP/2 requires.
