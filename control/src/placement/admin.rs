@@ -194,7 +194,7 @@ pub(super) fn simulate(
 
     let is_drained =
         before.state(node) == Some(State::Draining) && !policy::is_needed(&before, node);
-    if state == State::Leaving && health.is_reachable(node) && !is_drained {
+    if state == State::Leaving && health.works(node) && !is_drained {
         return Err(RequestError::ChangeRefused(format!(
             "{name} is alive and not drained; run `rdbctl node drain {name}` first"
         )));

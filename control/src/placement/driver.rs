@@ -79,13 +79,14 @@ impl Driver<'_> {
         if is_done { Ok(Step::Idle) } else { self.settle().await }
     }
 
-    /// Returns the change that starts copying a waiting replica, if its node is reachable and is
-    /// not copying another one (M7).
+    /// Returns the change that starts copying a waiting replica, if its node works and is not
+    /// copying another one (M7).
     fn next_copy(&self, topology: &Topology, placement: &Placement) -> Option<TopologyChange> {
         let (&node, replica) = placement.replicas.iter().find(|(node, replica)| {
             replica.phase == Phase::Waiting
                 && !topology.is_copying(**node)
                 && self.cluster.is_reachable(**node)
+                && self.router.node.failing_for(**node).is_none()
         })?;
         let group = self.group.gid;
         let to = Some(Phase::Copying);

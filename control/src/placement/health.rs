@@ -1,4 +1,4 @@
-//! This node's observations of which nodes are reachable and have free space, and where they run.
+//! This node's observations of which nodes work and have free space, and where they run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use raft::Node;
 use raft::group::view::Cluster;
 use raft::host::disks;
 
-/// How long a copy waits for an unreachable node before another node may take the replica.
+/// How long a copy waits for a node that does not work, before another may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
 
 /// The health of all nodes, as one node has observed it. It is not replicated.
@@ -17,9 +17,11 @@ const AWAY_AFTER: Duration = Duration::from_secs(15);
 pub(crate) struct Health {
     /// The reachable nodes, each with its free disk space above the reserve.
     pub(super) usable_bytes: BTreeMap<NodeId, u64>,
-    /// The nodes that have been unreachable for longer than a restart takes.
+    /// The reachable nodes that are at fault, and so not ready.
+    pub(super) failing: BTreeSet<NodeId>,
+    /// The nodes that have been unreachable or failing for longer than a restart takes.
     pub(super) away: BTreeSet<NodeId>,
-    /// The nodes that have been unreachable for `cluster.replace_after`.
+    /// The nodes that have been unreachable or failing for `cluster.replace_after`.
     pub(super) dead: BTreeSet<NodeId>,
     /// The size of each group's state.
     pub(crate) bytes: BTreeMap<GroupId, u64>,
@@ -49,8 +51,12 @@ impl Health {
         let is_fit = !node.avoids_leading() && !disks::with_margin(own).is_short();
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
 
-        let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
         for (id, member) in topology.members() {
+            if let Some(failing_for) = node.failing_for(id) {
+                health.failing.insert(id);
+                health.record_outage(topology, id, failing_for);
+            }
+
             let Some(peer) = view.peers.get(&id) else { continue };
             let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
             health
@@ -67,15 +73,29 @@ impl Health {
                 continue;
             }
 
-            let silence = peer.contact.silence(member.incarnation);
-            health.away.extend((silence >= AWAY_AFTER).then_some(id));
-            health.dead.extend(replace_after.is_some_and(|limit| silence >= limit).then_some(id));
+            health.record_outage(topology, id, peer.contact.silence(member.incarnation));
         }
         health
     }
 
+    fn record_outage(&mut self, topology: &Topology, node: NodeId, outage: Duration) {
+        let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
+        self.away.extend((outage >= AWAY_AFTER).then_some(node));
+        self.dead.extend(replace_after.is_some_and(|limit| outage >= limit).then_some(node));
+    }
+
     pub(super) fn is_reachable(&self, node: NodeId) -> bool {
         self.usable_bytes.contains_key(&node)
+    }
+
+    /// Returns whether the node is reachable and not failing. Only such a node takes part in moves.
+    pub(super) fn works(&self, node: NodeId) -> bool {
+        self.is_reachable(node) && !self.failing.contains(&node)
+    }
+
+    /// Returns how many bytes the node can take for new replicas.
+    pub(super) fn space_for_replicas(&self, node: NodeId) -> u64 {
+        self.usable_bytes.get(&node).copied().filter(|_| self.works(node)).unwrap_or(0)
     }
 
     /// Returns whether the node is away or dead.

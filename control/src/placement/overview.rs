@@ -177,7 +177,7 @@ impl Inputs<'_> {
         // that the node's replicas were replaced.
         let has_lost =
             self.topology.replicas_of(id).any(|(_, replica)| replica.phase == Phase::Left);
-        let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.is_reachable(id);
+        let is_dead = self.health.dead.contains(&id) || has_lost && !self.health.works(id);
 
         match self.topology.state(id) {
             Some(State::Active) if is_dead => NodeState::Dead,

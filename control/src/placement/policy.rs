@@ -4,7 +4,7 @@
 //! The largest odd number of them vote. A replica moves if its node is drained, removed or dead.
 //! Replicas also move for balance: first to spread each group over the zones, then over the
 //! machines, and then to even out the nodes' replica counts. A replica that moves keeps its vote
-//! until its replacement has caught up.
+//! until its replacement has caught up. A node that is at fault counts as unreachable here.
 //!
 //! The meta group has a replica on every node, and its number of voters also follows
 //! `cluster.replicas`. A controller holds no other group.
@@ -119,7 +119,7 @@ fn spread<'a>(choices: &'a [Choice<'a>], swaps: &mut Swaps) -> Option<(&'a Choic
         return None;
     }
 
-    let hosts: Vec<_> = topology.hosts(DATA).filter(|id| health.is_reachable(*id)).collect();
+    let hosts: Vec<_> = topology.hosts(DATA).filter(|id| health.works(*id)).collect();
     let load = |id: &NodeId| loads.get(id).map_or(0, |load| load.cast_signed());
     let loads: Vec<_> = hosts.iter().map(load).collect();
 
@@ -160,7 +160,7 @@ pub(crate) fn initial_voters(
     let loads = loads(topology);
     let nodes: Vec<_> = topology.hosts(DATA).collect();
     let count = odd(size(topology, DATA, own_size).unwrap_or(nodes.len()));
-    let is_fit = |id| health.usable_bytes.get(&id).is_some_and(|free| *free > 0);
+    let is_fit = |id| health.space_for_replicas(id) > 0;
     let rank = |id, cost| (health.dead.contains(&id), !is_fit(id), cost, loads.get(&id));
     let layout = Layout::new(&with_reported_zones(topology, health), health);
     let voters: BTreeSet<_> =
@@ -236,7 +236,7 @@ pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<TopologyChang
             reports.push(TopologyChange::Settled { group, version: placement.version });
         }
         for (&node, replica) in
-            placement.replicas.iter().filter(|(id, _)| health.is_reachable(**id))
+            placement.replicas.iter().filter(|(id, _)| health.works(**id))
         {
             let advance = |to| TopologyChange::Advance { group, node, id: replica.id, to };
             match replica.phase {
@@ -331,7 +331,7 @@ impl<'a> Choice<'a> {
         let is_healthy = |id| {
             placement.phase(id) == Some(Phase::Ready)
                 && topology.may_host(id, self.group)
-                && health.is_reachable(id)
+                && health.works(id)
         };
         self.group != GroupId::META
             && (self.holders().count(), placement.voters.len()) == (self.size, odd(self.size))
@@ -376,7 +376,7 @@ impl<'a> Choice<'a> {
     fn is_changing(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
         let moves =
-            || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.is_reachable(id));
+            || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.works(id));
         (!placement.settled || moves()) && health.serves(topology, self.group)
     }
 
@@ -404,7 +404,7 @@ impl<'a> Choice<'a> {
             topology.hosts(DATA).filter(|id| self.holds(*id) || self.can_take(*id)).collect();
         self.layout.choose(fit, self.size, self.zone_cap(), |id, cost| {
             let dead = health.dead.contains(&id);
-            let silent = !health.is_reachable(id);
+            let silent = !health.works(id);
             let phase = placement.phase(id);
             let learns = !placement.voters.contains(&id);
             let stuck = health.away.contains(&id) && phase < Some(Phase::Ready);
@@ -425,7 +425,7 @@ impl<'a> Choice<'a> {
         let fit: Vec<_> = topology.active().filter(is_fit).collect();
         self.layout.choose(fit, self.size, self.zone_cap(), |id, cost| {
             let dead = health.dead.contains(&id);
-            let silent = !health.is_reachable(id);
+            let silent = !health.works(id);
             let learns = !placement.voters.contains(&id);
             (dead, learns && silent, cost, learns, silent, Reverse(self.load(id)))
         })
@@ -435,14 +435,14 @@ impl<'a> Choice<'a> {
     fn voters(&self, chosen: &[NodeId]) -> BTreeSet<NodeId> {
         let Self { health, placement, .. } = *self;
         let is_fit =
-            |id: &NodeId| votes(placement, *id) || chosen.contains(id) && health.is_reachable(*id);
+            |id: &NodeId| votes(placement, *id) || chosen.contains(id) && health.works(*id);
         let fit: Vec<_> = placement.nodes(|phase| phase == Phase::Ready).filter(is_fit).collect();
         let arrived = fit.iter().filter(|id| chosen.contains(id)).count();
         let count = odd(chosen.len()).min(odd(arrived).max(placement.voters.len()));
         let voters = self.layout.choose(fit, count, self.zone_cap(), |id, cost| {
             let goes = !chosen.contains(&id);
             let learns = !placement.voters.contains(&id);
-            (goes, health.dead.contains(&id), cost.zone, learns, !health.is_reachable(id))
+            (goes, health.dead.contains(&id), cost.zone, learns, !health.works(id))
         });
         let voters: BTreeSet<_> = voters.into_iter().collect();
         let is_safe = health.has_majority(&voters) && !self.is_premature(&voters, chosen);
@@ -457,7 +457,7 @@ impl<'a> Choice<'a> {
         let cap = self.zone_cap();
         chosen.iter().copied().any(is_coming)
             && voters.len() == placement.voters.len()
-            && placement.voters.difference(voters).all(|id| health.is_reachable(*id))
+            && placement.voters.difference(voters).all(|id| health.works(*id))
             && layout.zone_cost(voters, cap) > layout.zone_cost(&placement.voters, cap)
     }
 
@@ -481,7 +481,7 @@ impl<'a> Choice<'a> {
         let groups = coming.map(|(gid, _)| gid).chain([self.group]);
         let bytes: u64 = groups.filter_map(|gid| self.health.bytes.get(&gid)).sum();
         self.placement.phase(node).is_none()
-            && self.health.usable_bytes.get(&node).is_some_and(|free| *free / SPACE_FACTOR > bytes)
+            && self.health.space_for_replicas(node) / SPACE_FACTOR > bytes
     }
 
     /// Returns the node's load without this group.

@@ -186,6 +186,23 @@ fn a_copy_to_a_node_that_stays_away_goes_to_another_spare() {
 }
 
 #[test]
+fn a_failing_node_takes_no_replica_and_its_drain_does_not_wait_for_it() {
+    let mut model = Model::new(3, 3);
+    model.start(4);
+    model.start(5);
+    model.converge();
+    model.health.failing.insert(NodeId(4));
+    model.kill(1);
+    assert_eq!(model.converge(), "2 3 5");
+
+    model.health.failing = ids([2]);
+    model.mark(2, State::Draining).unwrap();
+    assert_eq!(model.converge(), "3 4 5");
+    assert_eq!(model.topology.groups[&GROUP].phase(NodeId(2)), Some(Phase::Left));
+    assert_eq!(steps(&model.topology, &model.topology), [], "the drain is done");
+}
+
+#[test]
 fn three_voters_stay_three_and_a_living_node_is_drained_before_it_is_removed() {
     let mut model = Model::new(5, 5);
     assert!(model.mark(1, State::Leaving).unwrap_err().contains("not drained"));

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api::GroupId;
 use api::stall::{Stage, Stall};
 use api::wire::peer;
+use api::{GroupId, NodeId};
 
 use crate::node::Node;
 use crate::transport::peers::Peer;
@@ -33,6 +33,17 @@ impl Node {
         let is_hung =
             |wait: &Wait| wait.stage == Stage::Sync && !wait.has_ended && wait.waited >= timeout;
         self.progress.lock().iter().flat_map(|report| &report.waits).any(is_hung)
+    }
+
+    /// Returns for how long a node has not been ready because it is at fault, if it says so.
+    pub fn failing_for(&self, id: NodeId) -> Option<Duration> {
+        let cluster = self.member.get()?;
+        let failing_for = if id == cluster.me {
+            self.progress.lock().as_ref()?.failing_for
+        } else {
+            cluster.view().report(id)?.failing_for
+        };
+        (!failing_for.is_zero()).then_some(failing_for)
     }
 
     /// Returns the stalls of this node and of its peers, at most one for each node and group.

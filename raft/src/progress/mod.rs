@@ -131,7 +131,8 @@ impl Monitor {
     }
 
     fn report(&self, timeout: Duration) -> ProgressReport {
-        let mut report = ProgressReport::default();
+        let failing_for = self.readiness.failing_for;
+        let mut report = ProgressReport { failing_for, ..ProgressReport::default() };
         for (&gid, group) in &self.groups {
             report.waits.extend(group.report(gid, timeout));
             report.horizons_ms.extend(group.horizon.time_ms().map(|time_ms| (gid, time_ms)));

@@ -14,6 +14,7 @@ pub(super) struct Readiness {
     at_fault_for: Duration,
     sound_for: Duration,
     failing: Option<Stage>,
+    pub(super) failing_for: Duration,
 }
 
 impl Readiness {
@@ -38,6 +39,9 @@ impl Readiness {
             *self = Self::default();
         } else if self.at_fault_for > timeout {
             self.failing = fault.or(self.failing);
+        }
+        if self.failing.is_some() {
+            self.failing_for += TICK;
         }
         self.failing
     }

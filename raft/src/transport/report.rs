@@ -16,6 +16,8 @@ pub(crate) struct ProgressReport {
     pub(crate) blocked: Duration,
     /// For each replica that serves: the group time after which its readers still need the history.
     pub(crate) horizons_ms: BTreeMap<GroupId, u64>,
+    /// For how long the node has not been ready because it is at fault.
+    pub(crate) failing_for: Duration,
 }
 
 /// The age of the oldest pending work at one stage.
@@ -60,6 +62,7 @@ impl From<&peer::Progress> for ProgressReport {
             horizons_ms: horizons
                 .map(|horizon| (GroupId(horizon.group), horizon.time_ms))
                 .collect(),
+            failing_for: Duration::from_millis(message.failing_ms),
         }
     }
 }
@@ -79,6 +82,7 @@ impl From<ProgressReport> for peer::Progress {
             waits: waits.collect(),
             blocked_ms: millis(report.blocked),
             horizons: report.horizons_ms.into_iter().map(horizon).collect(),
+            failing_ms: millis(report.failing_for),
         }
     }
 }

@@ -157,8 +157,9 @@ settings! {
         "Number of replicas per group, from 1 to 9, if the cluster has enough nodes. Read only at \
          bootstrap; use `rdbctl cluster set` to change it later.";
     CLUSTER_REPLACE_AFTER: "cluster" "replace_after", Kind::Text, Some("10m"), "",
-        "How long a node may be unreachable before its replicas move to other nodes: 1s or more, \
-         or `never`. Read only at bootstrap; use `rdbctl cluster set` to change it later.";
+        "How long a node may be unreachable or at fault before its replicas move to other nodes: \
+         1s or more, or `never`. Read only at bootstrap; use `rdbctl cluster set` to change it \
+         later.";
     CLUSTER_FINISH_UPGRADE_AFTER: "cluster" "finish_upgrade_after", Kind::Text, Some("24h"), "",
         "How long after the upgrade of the last node the cluster version rises, which ends the way \
          back to the previous release: a duration, or `never` to wait for \
