@@ -17,6 +17,7 @@ use api::query::Read;
 use api::service::{Call, Consistency, EtcdSnapshot, RequestError};
 use api::wire::peer;
 use api::{GroupId, NodeId, Unavailable, version};
+use backup::FRAMES_WAIT_MAX;
 use raft::Target;
 use raft::group::access::Access;
 use raft::group::view::Cluster;
@@ -125,7 +126,12 @@ impl Control {
 
 impl Download {
     async fn next_blob(&mut self) -> Result<Option<Bytes>, RequestError> {
+        let started = Instant::now();
         while self.frames.is_empty() {
+            if started.elapsed() > FRAMES_WAIT_MAX {
+                let why = format!("the replica has sent no rows for {FRAMES_WAIT_MAX:?}");
+                return Err(RequestError::BackupFailed { why, retryable: true });
+            }
             self.frames = self.fetch().await?;
             self.offset += self.frames.len() as u64;
         }

@@ -74,8 +74,8 @@ enum ScheduleError {
     Unencrypted(String),
     #[error("cannot read the destination's credentials or CA within {STALL_TIMEOUT:?}")]
     Connect,
-    #[error("the groups' leaders have sent no rows for {STALL_TIMEOUT:?}")]
-    Stalled,
+    #[error(transparent)]
+    Download(#[from] backup::DownloadError<RequestError>),
     #[error("the node is stopping")]
     Stopping,
 }

@@ -15,6 +15,23 @@ use tokio::time::{Instant, sleep, timeout};
 /// The time between keepalives. It is well below [`api::backup::ABANDONED_AFTER`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a download waits while the nodes write nothing, for example because a disk hangs.
+pub const FRAMES_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Why a download has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum DownloadError<E> {
+    /// The error of the function that fetches frames.
+    #[error(transparent)]
+    Fetch(E),
+    /// No spool has grown for [`FRAMES_WAIT_MAX`].
+    #[error("the leader of group {group} has sent no rows for {FRAMES_WAIT_MAX:?}")]
+    Stalled {
+        /// A group whose spool is unfinished.
+        group: u32,
+    },
+}
+
 /// The download of one backup's frames. One consumer calls [`Download::next`] from within
 /// [`Download::keep_alive_during`].
 pub struct Download<F> {
@@ -29,6 +46,8 @@ struct Position {
     /// The unfinished spools with their offsets. The first is read next.
     open: VecDeque<(Spool, u64)>,
     read_at: Instant,
+    /// Since when all reads have been empty.
+    empty_since: Option<Instant>,
 }
 
 impl<F, R, E> Download<F>
@@ -39,7 +58,7 @@ where
     /// Prepares to read `spools`. `fetch` returns the frames of a spool from an offset.
     pub fn new(spools: &[Spool], fetch: F) -> Self {
         let open = spools.iter().map(|spool| (*spool, 0)).collect();
-        let position = Mutex::new(Position { open, read_at: Instant::now() });
+        let position = Mutex::new(Position { open, read_at: Instant::now(), empty_since: None });
         Self { fetch, idle_max: BACKUP_IDLE_MAX, position }
     }
 
@@ -52,12 +71,20 @@ where
     /// Returns the next frames for [`Writer::add`](crate::Writer::add), or `None` after the last
     /// ones. They are empty if their node has not written any more yet. A failed call can be
     /// repeated.
-    pub async fn next(&self) -> Result<Option<Bytes>, E> {
+    pub async fn next(&self) -> Result<Option<Bytes>, DownloadError<E>> {
         let first = self.position.lock().open.front().copied();
         let Some((spool, offset)) = first else { return Ok(None) };
-        let frames = (self.fetch)(spool, offset).await?;
+        let frames = (self.fetch)(spool, offset).await.map_err(DownloadError::Fetch)?;
+
         let mut position = self.position.lock();
         position.read_at = Instant::now();
+        if !frames.is_empty() {
+            position.empty_since = None;
+        } else if position.empty_since.get_or_insert_with(Instant::now).elapsed() > FRAMES_WAIT_MAX
+        {
+            return Err(DownloadError::Stalled { group: spool.group });
+        }
+
         position.open.pop_front();
         if !ends_spool(frames.clone()) {
             position.open.push_back((spool, offset + frames.len() as u64));
@@ -100,4 +127,29 @@ where
 fn ends_spool(frames: Bytes) -> bool {
     let mut frames = Reader::new(frames);
     std::iter::from_fn(|| frames.bytes("frame").ok()).any(|frame| frame.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_spool_that_stops_growing_fails_the_download() {
+        let spools = [1, 2].map(|group| Spool { group, node: 1 });
+        let download = Download::new(&spools, async |spool: Spool, _| {
+            sleep(Duration::from_secs(1)).await;
+            let end_of_spool = Bytes::from_static(&[0; 4]);
+            Ok::<_, Infallible>(if spool.group == 1 { end_of_spool } else { Bytes::new() })
+        });
+
+        let started = Instant::now();
+        let error = loop {
+            if let Err(error) = download.next().await {
+                break error;
+            }
+            assert!(started.elapsed() < 2 * FRAMES_WAIT_MAX);
+        };
+        assert!(matches!(error, DownloadError::Stalled { group: 2 }));
+        assert!(started.elapsed() > FRAMES_WAIT_MAX);
+    }
 }

@@ -35,7 +35,7 @@ use api::ClusterId;
 use api::backup::{BackupId, FORMAT};
 use serde::{Deserialize, Serialize};
 
-pub use download::Download;
+pub use download::{Download, DownloadError, FRAMES_WAIT_MAX};
 pub use first_version::{began_with_restore, first_version};
 pub use reader::{Reader, Verified, verify};
 pub use shard_check::ShardCheck;

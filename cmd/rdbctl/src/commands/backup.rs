@@ -14,7 +14,7 @@ use std::time::Duration;
 use api::auth::audit::time_text;
 use api::backup::{Backup, BackupId};
 use archive::{Encryptor, Identities, Input, Location, Recipient, S3Options};
-use backup::{Download, Summary, Writer};
+use backup::{Download, DownloadError, Summary, Writer};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use cli::backup::{S3Args, SourceArgs, is_stream};
@@ -27,6 +27,7 @@ use tokio::time::timeout;
 use crate::backup_source::{BackupSource, unusable};
 use crate::context::{Connection, Context};
 use crate::error::{CommandError, failed, read_error, usage};
+use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::input;
 use crate::output::{self, Output};
@@ -192,9 +193,20 @@ async fn fetch(
         }
         Ok(())
     };
-    download.keep_alive_during(copy).await.map_err(read_error)?;
+    download.keep_alive_during(copy).await.map_err(download_error)?;
     drop(chunks);
     writer.await.expect("writing does not panic").map_err(|error| write_error(error, name))
+}
+
+fn download_error(error: DownloadError<client::Error>) -> CommandError {
+    match error {
+        DownloadError::Fetch(error) => read_error(error),
+        DownloadError::Stalled { .. } => CommandError {
+            exit: Exit::Unavailable,
+            message: format!("{error}: no backup was saved"),
+            hint: "take another backup; `rdbctl status` names a node that is stalled".to_owned(),
+        },
+    }
 }
 
 /// Writes the file. It runs on its own thread, because a pipe may stall.

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use api::backup::{Backup, BackupId, FORMAT, Spool};
 use api::limits::REQUEST_TIMEOUT_MAX;
 use api::service::{Call, RequestError};
-use archive::{Destination, NewBackup, STALL_TIMEOUT, StoreOptions, Stored};
+use archive::{Destination, NewBackup, StoreOptions, Stored};
 use backup::Download;
 
 use super::{ScheduleError, space};
@@ -54,16 +54,12 @@ async fn write(
     let mut file = download.keep_alive_during(beginning).await?;
 
     let copy = Box::pin(async {
-        let mut progress_at = Instant::now();
         while let Some(frames) = download.next().await? {
             if !frames.is_empty() {
                 let started = Instant::now();
                 space::admit(&control.node, &*to, frames.len() as u64).await?;
                 file.add(frames).await?;
                 throttle(started, THROTTLE_PERCENT).await;
-                progress_at = Instant::now();
-            } else if progress_at.elapsed() > STALL_TIMEOUT {
-                return Err(ScheduleError::Stalled);
             }
         }
         Ok(())

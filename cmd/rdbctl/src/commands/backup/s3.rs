@@ -52,7 +52,7 @@ async fn copy(
             .without_idle_limit();
     let mut progress = output::progress(connection.verbosity);
     let copy = async {
-        while let Some(frames) = download.next().await.map_err(read_error)? {
+        while let Some(frames) = download.next().await.map_err(super::download_error)? {
             to.add(frames).await?;
             progress.count(|| format!("saved {} rows", to.rows()));
         }
