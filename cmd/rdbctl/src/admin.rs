@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::cluster::{AdminOp, AdminRequest, AdminResponse, FullOverview, Overview, Plan};
-use client::status::Seen;
+use client::status::{Diagnostics, Seen};
 use client::{Client, Error};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -214,8 +214,14 @@ async fn follow<C: AdminCommand>(
     let request = command.request();
     let mut warned = BTreeSet::new();
     let mut last_response = Instant::now();
+    let mut checked_at = Instant::now();
 
     loop {
+        if checked_at.elapsed() > NO_RESPONSE_TIMEOUT {
+            check_endpoints(client).await?;
+            checked_at = Instant::now();
+        }
+
         let overview = tokio::select! {
             overview = client.full_overview() => overview,
             () = exited(connection), if is_own_removal => {
@@ -259,6 +265,19 @@ async fn follow<C: AdminCommand>(
 
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Fails if every endpoint that responds is at fault, because its overview may never change.
+async fn check_endpoints(client: &Client) -> Result<(), CommandError> {
+    let is_at_fault = |(seen, diagnostics): (Seen, Diagnostics)| {
+        let name = seen.status.ok()?.node;
+        Some(diagnostics.stalls.iter().any(|stall| stall.at_fault && stall.node == name))
+    };
+    let faults = Vec::from_iter(client.diagnose().await.into_iter().filter_map(is_at_fault));
+    if faults.contains(&true) && !faults.contains(&false) {
+        return Err(unfinished("only stalled nodes respond, so add another one to --endpoints"));
+    }
+    Ok(())
 }
 
 /// Returns once no endpoint accepts connections.

@@ -26,8 +26,8 @@ use crate::value::duration;
   rdbctl wait
   rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
 
-A node that is not among the endpoints counts as ready if another node can reach it. Without
---nodes, the command also waits until no replica or shard is moving and no member is dead.")]
+A node is ready if `rdbctl status` says so. Without --nodes, the command also waits until no replica
+or shard is moving and no member is dead.")]
 pub(super) struct WaitArgs {
     /// Wait for only this many ready nodes [default: all nodes, and a response from every
     /// endpoint].
@@ -62,7 +62,8 @@ pub(super) async fn run(connection: &Connection, args: &WaitArgs) -> Result<Outp
             return Err(denied);
         }
 
-        let report = report::diagnosed(seen);
+        let fetching = report::fetch(&connection.client, seen);
+        let Ok(report) = timeout_at(deadline, fetching).await else { break };
         let is_early = started.elapsed() < FAILURE_DETECTION_TIME.min(args.max_wait / 4);
         match missing(&report, args.nodes).or_else(|| zones(&report, args.zones?)) {
             None if is_early && report.may_miss_a_failure() => {
@@ -203,7 +204,7 @@ fn ready(report: &Report) -> usize {
     report.nodes.iter().filter(|node| is_ready(node)).count()
 }
 
-/// Uses the node's own report. A node that was not queried is ready if another node reaches it.
+/// Uses the node's own report. Older releases relay none, and then a reachable node is ready.
 fn is_ready(node: &NodeHealth) -> bool {
     node.ready.unwrap_or(node.reachable)
 }

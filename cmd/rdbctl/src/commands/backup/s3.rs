@@ -9,7 +9,7 @@ use cli::size::approximate;
 
 use super::{Encryption, interruptible, shown, with_cut};
 use crate::context::Connection;
-use crate::error::{CommandError, read_error};
+use crate::error::CommandError;
 use crate::output::{self, Output};
 
 pub(super) async fn take(
