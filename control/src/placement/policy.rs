@@ -235,9 +235,7 @@ pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<TopologyChang
         if !placement.settled {
             reports.push(TopologyChange::Settled { group, version: placement.version });
         }
-        for (&node, replica) in
-            placement.replicas.iter().filter(|(id, _)| health.works(**id))
-        {
+        for (&node, replica) in placement.replicas.iter().filter(|(id, _)| health.works(**id)) {
             let advance = |to| TopologyChange::Advance { group, node, id: replica.id, to };
             match replica.phase {
                 Phase::Waiting => {
@@ -375,8 +373,7 @@ impl<'a> Choice<'a> {
     /// Returns whether the group is in the middle of a change that can make progress.
     fn is_changing(&self) -> bool {
         let Self { topology, health, placement, .. } = *self;
-        let moves =
-            || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.works(id));
+        let moves = || placement.nodes(|phase| phase != Phase::Ready).any(|id| health.works(id));
         (!placement.settled || moves()) && health.serves(topology, self.group)
     }
 

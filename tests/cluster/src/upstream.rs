@@ -29,8 +29,8 @@ use crate::raw::read_identity;
 pub const DIES: &str = "/dies";
 /// Every attempt of a request to this path closes the connection without a response.
 pub const KILLS: &str = "/kills";
-/// The first attempt of a request to this path is rejected, as by a node that has just started.
-pub const WAKES: &str = "/wakes";
+/// The first attempt of a request to this path is rejected with the error code that follows it.
+pub const REJECTS: &str = "/rejects/";
 /// The first attempt of a request to this path gets no response, and its node reports a stall.
 pub const STALLS: &str = "/stalls";
 
@@ -128,8 +128,9 @@ async fn respond(
         pending::<()>().await;
     }
 
-    let response = if is_first && head.contains(WAKES) {
-        Response::builder().status(503).header("rdb-error", "not_ready").body(Full::default())
+    let code = request.uri().path().strip_prefix(REJECTS).filter(|_| is_first);
+    let response = if let Some(code) = code {
+        Response::builder().status(503).header("rdb-error", code).body(Full::default())
     } else if faults.is_stalled.load(Ordering::Relaxed) {
         Response::builder().header(STALLED, "true").body(Full::default())
     } else {

@@ -11,7 +11,7 @@ use tests::frames;
 use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 use tests::raw::Raw;
 use tests::slot::Slot;
-use tests::upstream::{DIES, KILLS, STALLS, Upstream, WAKES};
+use tests::upstream::{DIES, KILLS, REJECTS, STALLS, Upstream};
 
 const STARTS_MAX: Duration = Duration::from_secs(30);
 const RESPONSE_MAX: Duration = Duration::from_secs(20);
@@ -198,14 +198,21 @@ async fn gateway_reports_not_applied_if_no_node_is_reachable() {
     assert_eq!((response.status, response.header("rdb-applied")), (503, "no"), "{response:?}");
 }
 
-/// A restarted node accepts a connection meant for its previous run while it still opens its data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_a_starting_node_rejects_is_retried() {
+async fn gateway_retries_only_rejections_that_are_specific_to_a_node() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin(folder.path(), &slot, |_| ()).await;
-    served(&proxy, WAKES, "{}").await;
-    assert_eq!(upstream.received().len(), 2, "retried once");
+    let client = proxy.client(Protocol::Http1);
+
+    let specific = ["not_ready", "proxy_clock", "rights_old"].map(|code| (code, 200, 2));
+    let common = ["rate_limited", "busy", "no_space"].map(|code| (code, 503, 1));
+    for (code, status, attempts) in specific.into_iter().chain(common) {
+        let before = upstream.received().len();
+        let response = client.request("POST", &format!("{REJECTS}{code}"), "{}".to_owned()).await;
+        assert_eq!(response.unwrap().status, status, "{code}\n{}", proxy.log());
+        assert_eq!(upstream.received().len() - before, attempts, "{code}");
+    }
 }
 
 /// Two restarted containers may swap addresses before the proxy's DNS lookup reflects that. The

@@ -3,89 +3,35 @@
 //! The other faults of a run heal within seconds, so a cluster passes them by merely waiting.
 
 mod clients;
+mod defect;
 
 use std::time::Duration;
 
 use api::service::Check;
 use api::stall::Stall;
-use api::{NodeId, majority};
+use api::{NodeId, health, majority};
 use oracle::{Fault as FaultLine, Line};
 use rand::RngExt;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::SliceRandom;
 
 pub use self::clients::{Leases, Prober};
-use crate::disk::Volume;
+pub use self::defect::{Defect, repair, set_links};
 use crate::run;
 use crate::testbed::{Testbed, nanos};
-use crate::wire::LinkFault;
 
 /// The promised time from a fault until clients are served again.
 pub const OUTAGE_MAX: Duration = Duration::from_secs(15);
 
+/// The same for a node that is too slow, which shows only once requests time out.
+pub const SLOW_OUTAGE_MAX: Duration = Duration::from_secs(30);
+
 /// How long a random run is checked after that. Scenarios cover several periods of the balancer.
 const CHECKED_FOR: Duration = Duration::from_secs(5);
 
+const SECOND: Duration = Duration::from_secs(1);
+
 /// How long the run's own clients go on. Their history covers the failover.
 const LOADED_FOR: Duration = Duration::from_secs(6);
-
-/// A fault that stops a node's progress, but not its process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Defect {
-    /// Writes to this volume never finish.
-    Hung(Volume),
-    /// Full-sized packets to and from the node are dropped.
-    WrongMtu,
-    /// Other nodes cannot connect to it.
-    NoInbound,
-    /// It cannot connect to other nodes.
-    NoOutbound,
-    /// Nothing passes between it and other nodes.
-    Isolated,
-}
-
-impl Defect {
-    /// All defects.
-    pub const ALL: [Self; 6] = [
-        Self::Hung(Volume::Log),
-        Self::Hung(Volume::State),
-        Self::WrongMtu,
-        Self::NoInbound,
-        Self::NoOutbound,
-        Self::Isolated,
-    ];
-
-    /// Gives node `n` this defect.
-    pub fn inject(self, testbed: &Testbed<'_>, n: usize) {
-        let blocked = Some(LinkFault::Blocked);
-        let small = Some(LinkFault::SmallPacketsOnly);
-        match self {
-            Self::Hung(volume) => testbed.node(n).disk.set_hung(Some(volume)),
-            Self::WrongMtu => set_links(testbed, n, small, small),
-            Self::NoInbound => set_links(testbed, n, blocked, None),
-            Self::NoOutbound => set_links(testbed, n, None, blocked),
-            Self::Isolated => set_links(testbed, n, blocked, blocked),
-        }
-    }
-}
-
-/// Ends any defect of node `n`.
-pub fn repair(testbed: &Testbed<'_>, n: usize) {
-    testbed.node(n).disk.set_hung(None);
-    set_links(testbed, n, None, None);
-}
-
-/// Sets the faults of the connections to and from node `n`.
-pub fn set_links(
-    testbed: &Testbed<'_>,
-    n: usize,
-    inbound: Option<LinkFault>,
-    outbound: Option<LinkFault>,
-) {
-    testbed.links(&[n], &testbed.present(), |_, own, other| {
-        testbed.stage.wire.set_fault(other, own, inbound);
-        testbed.stage.wire.set_fault(own, other, outbound);
-    });
-}
 
 /// Runs the phase on a quiescent cluster, with a random defect. It also ends the run's load.
 pub fn run(testbed: &mut Testbed<'_>) {
@@ -101,13 +47,22 @@ pub fn run(testbed: &mut Testbed<'_>) {
         absent.map_or(Ok(()), |n| Err(format!("node {n} returns: {:?}", own_stalls(testbed, n))))
     });
 
-    let faulty = choose_minority(testbed);
-    let defect = *Defect::ALL.choose(&mut testbed.rng).expect("there are defects");
+    let mut faulty = choose_minority(testbed);
+    // The checks of the coordination workload rely on the clocks of the plan.
+    let defect = Defect::draw(&mut testbed.rng, !testbed.plan.coordinates);
+    if let Defect::WrongClock(_) = defect {
+        testbed.nodes.iter().for_each(|node| node.set_skew_ms(0));
+        testbed.pass(CHECKED_FOR);
+    }
+    if !defect.stops_work() {
+        faulty.truncate(1);
+    }
     let begin_ns = nanos(testbed.sim.elapsed());
 
     let checked = Trial::begin(testbed, defect, &faulty).and_then(|trial| {
-        testbed.pass(LOADED_FOR);
+        let loaded = trial.pass(testbed, LOADED_FOR);
         testbed.stage.recorder.end_run();
+        loaded?;
         trial.finish(testbed, CHECKED_FOR)
     });
 
@@ -186,6 +141,7 @@ pub fn own_stalls(testbed: &Testbed<'_>, n: usize) -> Vec<Stall> {
 
 /// A defect in some nodes, and the clients that observe its effect.
 pub struct Trial {
+    defect: Defect,
     faulty: Vec<usize>,
     sound: Vec<usize>,
     began: Duration,
@@ -202,19 +158,22 @@ impl Trial {
     ) -> Result<Self, String> {
         let sound = Vec::from_iter(testbed.present().into_iter().filter(|n| !faulty.contains(n)));
         let leases = Leases::grant(testbed, *sound.first().ok_or("no node is sound")?)?;
-        let probers = testbed.present().into_iter().map(|n| Prober::start(testbed, n)).collect();
+        let is_stamped = matches!(defect, Defect::WrongClock(_));
+        let start = if is_stamped { Prober::start_stamped } else { Prober::start };
+        let probers = testbed.present().into_iter().map(|n| start(testbed, n)).collect();
 
         faulty.iter().for_each(|n| defect.inject(testbed, *n));
         let began = testbed.sim.elapsed();
-        Ok(Self { faulty: faulty.to_vec(), sound, began, probers, leases })
+        Ok(Self { defect, faulty: faulty.to_vec(), sound, began, probers, leases })
     }
 
     /// Waits for the end of the promised outage, and then checks the cluster for `time`.
     pub fn finish(self, testbed: &mut Testbed<'_>, time: Duration) -> Result<(), String> {
-        let served_from = self.began + OUTAGE_MAX;
-        testbed.pass(served_from.saturating_sub(testbed.sim.elapsed()));
+        let outage = if self.defect.stops_work() { OUTAGE_MAX } else { SLOW_OUTAGE_MAX };
+        let served_from = self.began + outage;
+        self.pass(testbed, served_from.saturating_sub(testbed.sim.elapsed()))?;
         for _ in 0..time.as_secs() {
-            testbed.pass(Duration::from_secs(1));
+            self.pass(testbed, SECOND)?;
             self.check_nodes(testbed)?;
         }
 
@@ -223,8 +182,28 @@ impl Trial {
         self.leases.check(testbed)
     }
 
+    /// Lets time pass, in which health must show a problem whenever a write is about to time out.
+    fn pass(&self, testbed: &mut Testbed<'_>, time: Duration) -> Result<(), String> {
+        let until = testbed.sim.elapsed() + time;
+        while testbed.sim.elapsed() < until && !testbed.ended {
+            testbed.pass(SECOND.min(until.saturating_sub(testbed.sim.elapsed())));
+            let now = testbed.sim.elapsed();
+            if let Some(prober) = self.probers.iter().find(|prober| prober.has_late_write(now))
+                && health::problems(&testbed.health()).is_empty()
+            {
+                return Err(format!("a write on node {} is late, but all is healthy", prober.node));
+            }
+        }
+        Ok(())
+    }
+
     fn check_nodes(&self, testbed: &Testbed<'_>) -> Result<(), String> {
-        for &n in &self.faulty {
+        let report = testbed.health();
+        if report.spare().is_none() {
+            return Err(health::summary(&report, &health::problems(&report)));
+        }
+
+        for &n in self.faulty.iter().filter(|_| self.defect.stops_work()) {
             if self.sound.iter().any(|observer| is_leader_for(testbed, n, *observer)) {
                 return Err(format!("node {n} leads"));
             }

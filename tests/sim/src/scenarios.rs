@@ -34,6 +34,7 @@ pub mod moves;
 pub mod repairs;
 pub mod reshuffles;
 pub mod schedules;
+pub mod slowness;
 pub mod snapshots;
 pub mod stalls;
 pub mod store;
@@ -80,6 +81,7 @@ pub static ALL: [&[Scenario]; 37] = [
     &zones::ALL,
     &leader_zone::ALL,
     &stalls::ALL,
+    &slowness::ALL,
     &false_alarms::ALL,
     &lease_outages::ALL,
 ];

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use api::collection::Layout;
 use api::row::LeaseId;
-use api::service::{Grant, Kv, Leases as _, RequestError};
-use api::{Condition, GroupId};
+use api::service::{Call, Grant, Kv, Leases as _, OutsideId, RequestError};
+use api::{Condition, GroupId, RequestId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
 
-use crate::node::millis;
+use crate::node::{EPOCH_MS, millis};
 use crate::scene::calls::{LONG_CALL, get, put};
 use crate::testbed::Testbed;
 
@@ -21,6 +21,9 @@ const LEASES: &str = "liveness-leases";
 /// More than fits into one packet.
 const VALUE_BYTES: usize = 3_000;
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
+
+/// A write that has waited this long times out within a second.
+const LATE: Duration = Duration::from_secs(4);
 
 /// Longer than a leader needs to notice blocked links, and shorter than the failover.
 const TTL: Duration = Duration::from_millis(3_500);
@@ -34,6 +37,8 @@ pub struct Prober {
 
 #[derive(Default)]
 struct ProbeResults {
+    /// When the write began that has no result yet.
+    writing_since: Option<Duration>,
     last_success: Duration,
     last_failure: Option<(Duration, RequestError)>,
 }
@@ -41,6 +46,23 @@ struct ProbeResults {
 impl Prober {
     /// Starts probing node `n`.
     pub fn start(testbed: &Testbed<'_>, n: usize) -> Self {
+        Self::start_with(testbed, n, |_| LONG_CALL)
+    }
+
+    /// Starts probing with writes that carry the true time, as those of a gateway do.
+    pub fn start_stamped(testbed: &Testbed<'_>, n: usize) -> Self {
+        Self::start_with(testbed, n, move |now| {
+            let id = RequestId::from_proxy(format!("{n} {now:?}").as_bytes());
+            let request_id = Some(OutsideId::Dated { id, sent_at_ms: EPOCH_MS + millis(now) });
+            Call { request_id, ..LONG_CALL }
+        })
+    }
+
+    fn start_with(
+        testbed: &Testbed<'_>,
+        n: usize,
+        call_at: impl Fn(Duration) -> Call + Send + Sync + 'static,
+    ) -> Self {
         let meta = testbed.meta();
         let key_in = |gid: &GroupId| {
             let mut keys = (0..10_000).map(|number: u32| number.to_string());
@@ -53,21 +75,31 @@ impl Prober {
         testbed.node(n).call(async move |control| {
             let value = "v".repeat(VALUE_BYTES);
             for key in keys.iter().cycle().skip(n) {
-                let probe = async {
-                    control.write(LONG_CALL, put(ROWS, key, &value, Condition::Always)).await?;
-                    control.get(LONG_CALL, get(ROWS, key)).await
+                let Some(results) = shared.upgrade() else { return };
+                let now = || turmoil::sim_elapsed().unwrap_or_default();
+
+                results.lock().writing_since = Some(now());
+                let write = put(ROWS, key, &value, Condition::Always);
+                let written = control.write(call_at(now()), write).await;
+                results.lock().writing_since = None;
+
+                let result = match written {
+                    Ok(_) => control.get(LONG_CALL, get(ROWS, key)).await,
+                    Err(error) => Err(error),
                 };
-                let result = probe.await;
-                let now = turmoil::sim_elapsed().unwrap_or_default();
-                match (shared.upgrade(), result) {
-                    (None, _) => return,
-                    (Some(results), Ok(_)) => results.lock().last_success = now,
-                    (Some(results), Err(error)) => results.lock().last_failure = Some((now, error)),
+                match result {
+                    Ok(_) => results.lock().last_success = now(),
+                    Err(error) => results.lock().last_failure = Some((now(), error)),
                 }
                 sleep(PROBE_PAUSE).await;
             }
         });
         Self { node: n, results }
+    }
+
+    /// Whether a write is about to time out at the time `now`.
+    pub fn has_late_write(&self, now: Duration) -> bool {
+        self.results.lock().writing_since.is_some_and(|since| now >= since + LATE)
     }
 
     /// Checks that some probes have ended since `time`, and that all of them succeeded.

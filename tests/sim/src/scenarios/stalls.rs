@@ -60,7 +60,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Tries each defect on the node that comes `offset` after the leader.
 fn each_defect(scene: &mut Scene<'_, '_>, offset: usize) -> Checked {
-    for defect in Defect::ALL {
+    for defect in Defect::STOPPING {
         let leader = scene.leader()?;
         let n = scene.after(leader, offset);
         let trial = Trial::begin(scene.testbed, defect, &[n])?;

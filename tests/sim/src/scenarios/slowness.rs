@@ -1,0 +1,122 @@
+//! Scenarios in which work advances, but too slowly, or in which a clock is wrong.
+
+use std::time::Duration;
+
+use api::health;
+use api::stall::Stage;
+
+use crate::liveness::{self, Defect, Prober, SLOW_OUTAGE_MAX, Trial, gets_requests, own_stalls};
+use crate::scenario::Scenario;
+use crate::scene::group::GROUP;
+use crate::scene::{Checked, Scene, ensure, same};
+
+/// Slow disks and links, and wrong clocks.
+pub const ALL: [Scenario; 8] = [
+    Scenario::new("slow_disks_elect", 5, |scene| elects(scene, 400, 4, 10))
+        .about("With 400 ms per sync, a dead leader is replaced within 10 s"),
+    Scenario::new("very_slow_disks_elect", 3, |scene| elects(scene, 2_000, 2, 30))
+        .about("With 2 s per sync, a dead leader is replaced within 30 s"),
+    Scenario::new("one_slow_disk_elects", 3, |scene| elects(scene, 1_000, 1, 15))
+        .about("A dead leader is replaced although one of two voters needs 1 s per sync"),
+    Scenario::new("slow_leader_yields", 3, slow_leader_yields)
+        .about("A leader on a slow link yields, and health names it"),
+    Scenario::new("lagging_replica_is_bypassed", 3, lagging_replica)
+        .about("A follower that falls ever further behind is at fault, and returns when repaired"),
+    Scenario::new("slow_cluster_keeps_a_leader", 5, slow_cluster)
+        .about("If writes time out on equally slow links, leadership moves at most once"),
+    Scenario::new("leader_clock_behind", 3, |scene| wrong_clock(scene, -10_000))
+        .about("A leader whose clock is 10 s behind accepts the gateway's writes"),
+    Scenario::new("leader_clock_ahead", 3, |scene| wrong_clock(scene, 60_000))
+        .about("A leader whose clock is a minute ahead accepts the gateway's writes"),
+];
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Too slow to carry one write of a [`Prober`] within the request timeout.
+const CRAWLING: Defect = Defect::SlowLinks(500);
+
+/// Slows the disks of `slow` followers, kills the leader, and waits for the next one to commit.
+fn elects(scene: &mut Scene<'_, '_>, sync_ms: u64, slow: usize, seconds: u32) -> Checked {
+    let leader = scene.leader()?;
+    let followers = scene.all_but(&[leader]);
+    let defect = Defect::SlowSync(Duration::from_millis(sync_ms));
+    followers.iter().take(slow).for_each(|n| defect.inject(scene.testbed, *n));
+
+    let last_index = scene.last_index(leader);
+    scene.crash(leader);
+    scene.until(seconds * SECOND, "a new leader commits", |scene| {
+        scene.reign(&followers).is_some() && scene.applied_anywhere() > last_index
+    })?;
+
+    let reign = scene.reign(&followers);
+    scene.pass(20 * SECOND)?;
+    same("leader", scene.reign(&followers), reign)?;
+    followers.iter().for_each(|n| liveness::repair(scene.testbed, *n));
+    Ok(())
+}
+
+fn slow_leader_yields(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    Trial::begin(scene.testbed, CRAWLING, &[leader])?.finish(scene.testbed, 5 * SECOND)?;
+
+    let report = scene.testbed.health();
+    let problems = health::problems(&report).into_iter().map(|problem| problem.what);
+    let notices = health::notices(&report).into_iter().map(|notice| notice.message);
+    let texts = Vec::from_iter(problems.chain(notices));
+    let name = &scene.testbed.node(leader).name;
+    ensure(texts.iter().any(|text| text.contains(name)), || format!("health says {texts:?}"))?;
+    repair(scene, leader)
+}
+
+fn lagging_replica(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let follower = scene.after(leader, 1);
+    Trial::begin(scene.testbed, Defect::SlowLinks(4_000), &[follower])?
+        .finish(scene.testbed, 5 * SECOND)?;
+
+    let stalls = own_stalls(scene.testbed, follower);
+    let fault = stalls.iter().find(|stall| stall.gid == GROUP.0 && stall.at_fault);
+    same("fault", fault.map(|stall| stall.stage), Some(Stage::Replication))?;
+    same("leader", scene.leader()?, leader)?;
+    repair(scene, follower)
+}
+
+fn slow_cluster(scene: &mut Scene<'_, '_>) -> Checked {
+    let all = scene.connected();
+    let first = scene.one_leader(&all)?;
+    let probers = Vec::from_iter(all.iter().map(|n| Prober::start(scene.testbed, *n)));
+    scene.pass(SECOND)?;
+
+    all.iter().for_each(|n| Defect::SlowLinks(2_000).inject(scene.testbed, *n));
+    scene.pass(4 * SLOW_OUTAGE_MAX)?;
+    let since = scene.testbed.sim.elapsed().saturating_sub(SLOW_OUTAGE_MAX);
+    let is_served = probers.iter().all(|prober| prober.check_served_from(since).is_ok());
+    same("all writes succeed", is_served, false)?;
+    same("healthy", health::problems(&scene.testbed.health()).is_empty(), false)?;
+
+    let terms = scene.one_leader(&all)?.term - first.term;
+    ensure(terms <= 1, || format!("{terms} elections"))?;
+    drop(probers);
+    all.iter().for_each(|n| liveness::repair(scene.testbed, *n));
+    all.into_iter().try_for_each(|n| repair(scene, n))
+}
+
+fn wrong_clock(scene: &mut Scene<'_, '_>, skew_ms: i64) -> Checked {
+    let leader = scene.leader()?;
+    Trial::begin(scene.testbed, Defect::WrongClock(skew_ms), &[leader])?
+        .finish(scene.testbed, 2 * SECOND)?;
+
+    same("in service", gets_requests(scene.testbed, leader), true)?;
+    let problems = health::problems(&scene.testbed.health());
+    let is_named = problems.iter().any(|problem| problem.what.contains("clock"));
+    ensure(is_named, || format!("health says {problems:?}"))?;
+    repair(scene, leader)
+}
+
+fn repair(scene: &mut Scene<'_, '_>, n: usize) -> Checked {
+    liveness::repair(scene.testbed, n);
+    scene.until(SLOW_OUTAGE_MAX, "the node returns", |scene| {
+        gets_requests(scene.testbed, n) && own_stalls(scene.testbed, n).is_empty()
+    })?;
+    scene.serves(n)
+}
