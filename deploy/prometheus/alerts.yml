@@ -111,6 +111,7 @@ groups:
         expr: |
           max by (cluster, namespace, service, instance, stage) (
             rdb_at_fault == 1 or rdb_stalled_seconds{stage=~"sync|checkpoint|apply"} > 30
+              or rdb_stalled_seconds{stage="write"} > 0
           )
         for: 1m
         labels:
