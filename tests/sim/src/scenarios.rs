@@ -45,7 +45,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 37] = [
+pub static ALL: [&[Scenario]; 38] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
