@@ -237,22 +237,45 @@ fn a_dedicated_group_is_a_notice_once_it_is_unused() {
 }
 
 #[test]
-fn a_stalled_voter_is_named_and_is_no_spare_unless_all_voters_wait() {
+fn a_stalled_voter_is_named_and_is_no_spare_if_it_is_at_fault_or_its_log_hangs() {
     let mut cluster = Fixture::new("---", &[0, 1, 2]);
     let stall = |node, stage| Stall::new(node, GroupId(1), stage, Duration::from_secs(7));
     cluster.diagnostics.stalls = vec![stall("n1", Stage::Contact)];
     cluster.assert_quiet();
 
     cluster.diagnostics.stalls.clear();
-    for (node, spare) in [("n2", Some(0)), ("n1", None), ("n0", Some(1))] {
+    for node in ["n2", "n1", "n0"] {
         cluster.diagnostics.stalls.push(stall(node, Stage::Apply));
         let named = format!("{node} is stalled in group 1: its state does not apply entries (7 s)");
         assert!(cluster.problems().contains(&named), "{:?}", cluster.problems());
-        assert_eq!(cluster.report().spare(), spare);
+        assert_eq!(cluster.report().spare(), Some(1));
     }
 
-    cluster.diagnostics.stalls = ["n0", "n1", "n2"].map(|node| stall(node, Stage::Sync)).into();
+    cluster.diagnostics.stalls[0].at_fault = true;
+    assert_eq!(cluster.report().spare(), Some(0));
+
+    cluster.diagnostics.stalls = ["n0", "n1"].map(|node| stall(node, Stage::Sync)).into();
     assert_eq!(cluster.report().spare(), None);
+}
+
+#[test]
+fn late_writes_are_a_problem_unless_another_stall_explains_them() {
+    let mut cluster = Fixture::new("---", &[0, 1, 2]);
+    let stall = |node, stage| Stall::new(node, GroupId(1), stage, Duration::from_secs(7));
+    cluster.diagnostics.stalls = vec![stall("n1", Stage::Write)];
+    assert_eq!(cluster.problems(), ["n1 is stalled in group 1: its writes wait too long (7 s)"]);
+
+    cluster.diagnostics.stalls.push(stall("n0", Stage::Apply));
+    let cause = "n0 is stalled in group 1: its state does not apply entries (7 s)";
+    assert_eq!(cluster.problems(), [cause]);
+}
+
+#[test]
+fn a_slow_disk_is_a_problem_without_any_stall() {
+    let mut cluster = Fixture::new("---", &[0, 1, 2]);
+    cluster.diagnostics.slow_sync_ms = Some(400);
+    let named = "the disk of n0 is slow: a sync of its log takes 400 ms".to_owned();
+    assert!(cluster.problems().contains(&named), "{:?}", cluster.problems());
 }
 
 #[test]

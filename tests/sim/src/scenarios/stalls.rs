@@ -250,9 +250,12 @@ fn slow_follower_catches_up(scene: &mut Scene<'_, '_>) -> Checked {
 
     liveness::set_links(scene.testbed, follower, Some(LinkFault::Slow(187_500)), None);
     scene.start(follower);
+    let is_blocked = |scene: &Scene<'_, '_>| {
+        own_stalls(scene.testbed, follower).iter().any(|stall| stall.stage != Stage::Replication)
+    };
     scene.until(20 * SECOND, "it catches up", |scene| {
-        gets_requests(scene.testbed, follower) || !own_stalls(scene.testbed, follower).is_empty()
+        scene.applied(follower) == scene.applied(leader) || is_blocked(scene)
     })?;
-    same("stalls", own_stalls(scene.testbed, follower), Vec::new())?;
+    same("a stall other than its lag", is_blocked(scene), false)?;
     repair(scene, follower)
 }
