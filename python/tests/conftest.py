@@ -8,7 +8,7 @@ import pytest
 
 from cluster import PATIENCE_SECONDS, Cluster
 from proxy import certificate, proxy
-from rdb_client import _retries
+from rdb_client import _addresses, _retries
 
 from .relay import Relay
 
@@ -27,6 +27,8 @@ def patient(request, monkeypatch):
     if not request.node.get_closest_marker("real_timeouts"):
         monkeypatch.setattr(_retries, "FIRST_ATTEMPT_SECONDS", PATIENCE_SECONDS)
         monkeypatch.setattr(_retries, "CLEANUP_SECONDS", PATIENCE_SECONDS)
+        monkeypatch.setattr(_addresses, "SLOW_SECONDS", PATIENCE_SECONDS)
+        monkeypatch.setattr(_addresses, "SKIP_SECONDS", PATIENCE_SECONDS)
 
 
 @pytest.fixture(scope="session")
@@ -62,6 +64,12 @@ def name():
 
 @pytest.fixture
 def relay(cluster):
+    with Relay(cluster, certificate(cluster.certs)) as relay:
+        yield relay
+
+
+@pytest.fixture
+def other_relay(cluster):
     with Relay(cluster, certificate(cluster.certs)) as relay:
         yield relay
 

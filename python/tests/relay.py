@@ -3,10 +3,14 @@
 import contextlib
 import http.client
 import json
+import socket
 import ssl
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
+
+PIECE_BYTES = 1 << 14
 
 
 class Relay(ThreadingHTTPServer):
@@ -20,6 +24,7 @@ class Relay(ThreadingHTTPServer):
         self.url = f"https://localhost:{self.server_port}"
         self.requests = []
         self.faults = {}
+        self.pause_per_piece = 0
         self.released = threading.Event()
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(certificate)
@@ -37,6 +42,11 @@ class Relay(ThreadingHTTPServer):
     def always(self, text, fault):
         self.faults[text] = iter(lambda: fault, None)
 
+    def limit_uploads(self, bytes_per_second):
+        """Makes new connections as slow as a link, which buffers little."""
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * PIECE_BYTES)
+        self.pause_per_piece = PIECE_BYTES / bytes_per_second
+
     def seen(self, text):
         return [request for request in self.requests if text in request.text]
 
@@ -53,17 +63,26 @@ class Exchange(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def dispatch(self):
-        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.body = self.read_body()
         text = f"{self.command} {self.path} {self.body.decode('latin-1')}"
         key = self.headers["Idempotency-Key"]
         planned = [faults for part, faults in list(self.server.faults.items()) if part in text]
         fault = next(planned[0], forward) if planned else forward
+        port = self.client_address[1]
         self.server.requests.append(
-            SimpleNamespace(text=text, key=key, port=self.client_address[1])
+            SimpleNamespace(text=text, key=key, port=port, host=self.headers["Host"])
         )
         fault(self)
 
     do_GET = do_PUT = do_POST = do_DELETE = dispatch
+
+    def read_body(self):
+        length = int(self.headers.get("Content-Length", 0))
+        pieces = []
+        for start in range(0, length, PIECE_BYTES):
+            pieces.append(self.rfile.read(min(PIECE_BYTES, length - start)))
+            time.sleep(self.server.pause_per_piece)
+        return b"".join(pieces)
 
     @contextlib.contextmanager
     def upstream(self):
@@ -71,7 +90,7 @@ class Exchange(BaseHTTPRequestHandler):
         cluster = self.server.cluster
         if "/locks/" not in self.path:
             del self.headers["Rdb-Timeout-Ms"]
-        node = http.client.HTTPSConnection("localhost", cluster.port, context=cluster.tls)
+        node = http.client.HTTPSConnection("127.0.0.1", cluster.port, context=cluster.tls)
         with contextlib.closing(node):
             node.request(self.command, self.path, self.body or None, dict(self.headers))
             yield node.getresponse()
@@ -108,6 +127,26 @@ def cut_response(exchange):
         exchange.begin(response.status, response.getheaders())
         exchange.wfile.write(response.read()[:-1])
     exchange.close_connection = True
+
+
+def trickle(exchange):
+    """Spreads the response over at least two seconds."""
+    with exchange.upstream() as response:
+        exchange.begin(response.status, response.getheaders())
+        size = response.length // 100
+        while piece := response.read(size):
+            exchange.wfile.write(piece)
+            time.sleep(0.02)
+
+
+def disconnect(exchange):
+    exchange.close_connection = True
+
+
+def report_stall(exchange):
+    with exchange.upstream() as response:
+        exchange.begin(response.status, [*response.getheaders(), ("Rdb-Stalled", "true")])
+        exchange.wfile.write(response.read())
 
 
 def hang(exchange):

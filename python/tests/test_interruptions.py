@@ -6,6 +6,7 @@ import multiprocessing
 import signal
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -50,15 +51,48 @@ async def test_a_cancelled_write_may_apply_but_its_connection_is_not_used_again(
     assert relay.requests[0].port != relay.requests[-1].port
 
 
-async def test_a_cancellation_moves_later_calls_off_a_hung_node(relay, cluster, ca, name):
-    relay.always("", hang)
-    async with aio.connect([relay.url, cluster.url()], ca=ca, timeout=PATIENCE_SECONDS) as db:
-        read = asyncio.create_task(db.collection(name).get("a"))
-        await until(lambda: relay.requests)
+async def test_cancellations_move_calls_only_off_a_node_that_stays_silent(
+    relay, cluster, ca, name, suspend
+):
+    async def cancelled_read(key):
+        read = asyncio.create_task(shop.get(key))
+        await until(lambda: relay.seen(f"key={key}"))
         await cancel(read)
 
-        await db.collection(name).get("b")
-    assert len(relay.requests) == 1
+    relay.always("key=hung", hang)
+    async with aio.connect([relay.url, cluster.url()], ca=ca, timeout=PATIENCE_SECONDS) as db:
+        shop = db.collection(name)
+        await cancelled_read("hung-1")
+        suspend(PATIENCE_SECONDS)
+        await shop.get("a")
+        await cancelled_read("hung-2")
+        suspend(PATIENCE_SECONDS)
+        await cancelled_read("hung-3")
+
+        await shop.get("b")
+    assert relay.seen("key=a") and not relay.seen("key=b")
+
+
+async def test_a_cancelled_wait_for_a_lock_blames_no_node(relay, cluster, ca, name, suspend):
+    relay.always("/locks/", hang)
+    async with aio.connect([relay.url, cluster.url()], ca=ca, timeout=LONG) as db:
+        waiter = asyncio.create_task(hold_forever(db.collection(name)))
+        await until(lambda: relay.seen("/locks/"))
+        suspend(PATIENCE_SECONDS)
+        await cancel(waiter)
+    assert relay.seen("DELETE")
+
+
+async def test_no_request_needs_the_default_executor(shop, relay, suspend):
+    loop = asyncio.get_running_loop()
+    loop.set_default_executor(ThreadPoolExecutor(1))
+    loop.run_in_executor(None, relay.released.wait)
+    try:
+        async with shop.lease(ttl=LONG):
+            suspend(LONG / 3)
+            await until(lambda: relay.seen("/renew"))
+    finally:
+        relay.released.set()
 
 
 async def test_calls_that_wait_for_their_turn_delay_no_renewal(shop, relay, suspend):

@@ -2,18 +2,24 @@
 
 import json
 import re
+import socket
 import ssl
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Self, TypeAlias
 from urllib.parse import quote, urlencode
 
+from ._addresses import Address
+from ._clock import Deadline
 from ._errors import OutcomeUnknown
 from ._rows import Json
-from ._settings import Endpoint
 
 Lane: TypeAlias = Literal["calls", "renewals", "waits"]
 """Each lane has its own connections, so that neither a renewal nor a call queues behind a wait."""
+
+# A larger request is sent in pieces, each of which counts as progress.
+PIECE_BYTES = 1 << 14
 
 # OpenSSL's reasons for a handshake that fails again when it is repeated.
 _TLS_REJECTION = re.compile("CERTIFICATE|UNKNOWN_CA|ALERT_DECRYPT_ERROR|WRONG_VERSION_NUMBER")
@@ -38,9 +44,16 @@ class Request:
 
 class Attempt(NamedTuple):
     request: Request
-    endpoint: Endpoint
+    address: Address
     headers: dict[str, str]
-    timeout: float
+    silence: float
+    """It fails if nothing is sent or received for this many seconds."""
+    deadline: Deadline
+
+    @property
+    def timeout(self) -> float:
+        """The seconds from now within which it must make progress."""
+        return min(self.silence, self.deadline.remaining)
 
 
 class Response(NamedTuple):
@@ -112,6 +125,13 @@ class AttemptFailed(Exception):
             is_temporary=problem.get("retryable", False),
             status=problem.get("status", 0),
         )
+
+
+def limit_unsent_bytes(connection: socket.socket) -> None:
+    """Keeps the system from buffering a whole request, which would hide the upload's progress."""
+    if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        with suppress(OSError):
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
 
 
 def target(*segments: str | bytes, **query: object) -> str:

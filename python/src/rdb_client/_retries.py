@@ -1,17 +1,20 @@
 """Decides whether a call makes another attempt, and which error it ends with. It does no I/O."""
 
 import os
+from collections import Counter
 
+from ._addresses import Address
 from ._arguments import as_header, milliseconds
 from ._clock import Deadline, backoff
 from ._errors import AuthError, Error, OutcomeUnknown, Unavailable, rejection
 from ._http import Attempt, AttemptFailed, Request
-from ._settings import Endpoint, Settings
+from ._settings import Settings
 
 # Nodes remember an idempotency key for ten minutes. A later retry could run again.
 CALL_SECONDS_MAX = 540.0
 
-# A hung node must leave time for the others. The limit grows, so that slow requests succeed too.
+# An attempt ends after this much silence, so that a hung node leaves time for the others. The limit
+# grows, so that slow requests succeed too.
 FIRST_ATTEMPT_SECONDS = 2.0
 FIRST_ATTEMPTS_PER_CALL = 3
 ATTEMPT_GROWTH = 1.5
@@ -31,7 +34,6 @@ class Retries:
 
     def __init__(self, request: Request, settings: Settings) -> None:
         self._request = request
-        self._endpoints = len(settings.endpoints)
         self._headers = _headers(request, settings)
 
         timeout = settings.timeout if request.timeout is None else request.timeout
@@ -39,40 +41,48 @@ class Retries:
         self.deadline = Deadline(self._timeout)
         wanted = request.first_attempt_timeout or FIRST_ATTEMPT_SECONDS
         first = min(wanted, timeout / FIRST_ATTEMPTS_PER_CALL)
-        self._attempt_timeout = max(first, ATTEMPT_SECONDS_MIN)
+        self._silence = max(first, ATTEMPT_SECONDS_MIN)
         self._node_deadline = self.deadline
 
-        self._failed_attempts = 0
-        self._failures: dict[Endpoint, AttemptFailed] = {}
+        self.failure_counts: Counter[Address] = Counter()
+        self._failures: dict[Address, AttemptFailed] = {}
         self._may_have_applied = False
 
-    def begin(self, endpoint: Endpoint) -> Attempt:
+    def begin(self, address: Address) -> Attempt:
         """Returns the next attempt. The deadline may have passed while the call was waiting."""
-        timeout = min(self._attempt_timeout, self.deadline.remaining)
+        timeout = min(self._silence, self.deadline.remaining)
         if timeout == 0:
             raise self._timed_out()
 
         self._node_deadline = Deadline(NODE_SHARE * timeout)
-        headers = self._headers | {"Rdb-Timeout-Ms": str(milliseconds(NODE_SHARE * timeout))}
-        return Attempt(self._request, endpoint, headers, timeout)
+        headers = self._headers | {
+            "Host": address.endpoint.authority,
+            "Rdb-Timeout-Ms": str(milliseconds(NODE_SHARE * timeout)),
+        }
+        return Attempt(self._request, address, headers, self._silence, self.deadline)
 
-    def pause_after(self, endpoint: Endpoint, failure: AttemptFailed) -> float:
+    def pause_after(
+        self, address: Address, failure: AttemptFailed, addresses: list[Address]
+    ) -> float:
         """Returns the seconds before the next attempt, or raises the call's error."""
-        self._failed_attempts += 1
-        self._failures[endpoint] = failure
+        self.failure_counts[address] += 1
+        self._failures[address] = failure
         self._may_have_applied |= self._request.writes and failure.may_have_applied
-        if self._node_deadline.has_passed:
-            self._attempt_timeout *= ATTEMPT_GROWTH
+
+        has_tried_all = all(known in self._failures for known in addresses)
+        # A dead machine does not show that the request is slow.
+        if self._node_deadline.has_passed and (has_tried_all or failure.code != "unreachable"):
+            self._silence *= ATTEMPT_GROWTH
 
         if not failure.is_temporary:
             raise self.final(rejection(failure.status, failure.code, failure.message))
-        if sum(last.code == "tls" for last in self._failures.values()) == self._endpoints:
+        if has_tried_all and self._fails_by_tls(addresses):
             raise self.final(AuthError("tls", self._describe_failures()))
 
         spare = self.deadline.remaining - min(ATTEMPT_SECONDS_MIN, self._timeout / 4)
         if spare <= 0:
             raise self._timed_out()
-        return min(self._backoff(failure), spare)
+        return min(self._backoff(failure, len(addresses)), spare)
 
     def final(self, error: Error) -> Error:
         """Returns the error to raise. No rejection shows that an earlier attempt had no effect."""
@@ -80,18 +90,34 @@ class Retries:
             return OutcomeUnknown(error.code, f"the write may have taken effect: {error.message}")
         return error
 
-    def _backoff(self, failure: AttemptFailed) -> float:
-        rounds, position = divmod(self._failed_attempts, self._endpoints)
-        if position == 0 and failure.retry_after:
-            return failure.retry_after
+    def _fails_by_tls(self, addresses: list[Address]) -> bool:
+        """Whether each endpoint has failed the handshake, at all addresses that can be reached."""
+        codes = {address: self._failures[address].code for address in addresses}
+        rejected = {address.endpoint for address, code in codes.items() if code == "tls"}
+        return all(
+            address.endpoint in rejected and code in ("tls", "unreachable")
+            for address, code in codes.items()
+        )
+
+    def _backoff(self, failure: AttemptFailed, addresses: int) -> float:
+        attempts = self.failure_counts.total()
+        rounds, position = divmod(attempts, addresses)
+        # Any address of the round may have asked for a pause.
+        retry_after = max(last.retry_after for last in self._failures.values())
+        if position == 0 and retry_after:
+            return retry_after
         # All nodes forward to the same leader, so another one does not help against overload.
         if failure.status == 429:
-            return backoff(self._failed_attempts)
+            return backoff(attempts)
         return backoff(rounds) if position == 0 else 0.0
 
     def _timed_out(self) -> Error:
-        # A node's response says more than a failed connection.
-        telling = max(self._failures.values(), key=lambda failure: failure.status, default=None)
+        # A node's response says more than a broken connection, and that more than a refused one.
+        telling = max(
+            self._failures.values(),
+            key=lambda failure: (failure.status, failure.code != "unreachable"),
+            default=None,
+        )
         cause = self._describe_failures() or "the client was busy with other calls"
         message = f"no endpoint succeeded within {self._timeout:.3g} s: {cause}"
         return self.final(Unavailable(telling.code if telling else "timeout", message))

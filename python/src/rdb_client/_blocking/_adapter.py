@@ -11,6 +11,7 @@ import ssl
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import closing, contextmanager, nullcontext, suppress
 from threading import Event
 from time import sleep
@@ -20,19 +21,29 @@ from urllib3 import HTTPResponse
 from urllib3.connection import HTTPSConnection
 from urllib3.exceptions import HTTPError
 
+from .._addresses import Address
 from .._clock import Deadline
-from .._http import Attempt, AttemptFailed, Lane, Response
-from .._settings import Endpoint
+from .._http import PIECE_BYTES, Attempt, AttemptFailed, Lane, Response, limit_unsent_bytes
 from .._waiting import Wait
 
-__all__ = ["Body", "Event", "Returned", "Transport", "resolve", "shield", "sleep", "spawn"]
+__all__ = [
+    "Body",
+    "Event",
+    "Returned",
+    "Transport",
+    "resolve",
+    "shield",
+    "sleep",
+    "spawn",
+    "wait_for",
+]
 
 T = TypeVar("T")
 Returned: TypeAlias = Annotated[T, "what a function of the application returns"]
 
 CHUNK_BYTES = 1 << 16
 
-# For each endpoint and lane. More connections are opened on demand, and closed after their use.
+# For each address and lane. More connections are opened on demand, and closed after their use.
 IDLE_CONNECTIONS_MAX = 100
 
 _NETWORK_ERRORS = (OSError, HTTPError, http.client.HTTPException)
@@ -52,6 +63,11 @@ def spawn(work: Callable[[], None]) -> None:
 def shield(work: Callable[[], T]) -> T:
     """Runs a cleanup. Only Ctrl-C can interrupt it."""
     return work()
+
+
+def wait_for(future: Future[T], timeout: float) -> T:
+    """Returns the result of another thread, or raises `TimeoutError`."""
+    return future.result(timeout)
 
 
 class Body:
@@ -104,7 +120,7 @@ class Transport:
 
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._tls = tls
-        self._idle: dict[tuple[Endpoint, Lane], deque[HTTPSConnection]] = defaultdict(deque)
+        self._idle: dict[tuple[Address, Lane], deque[HTTPSConnection]] = defaultdict(deque)
         self._is_closed = False
 
     def turn(self, lane: Lane, deadline: Deadline) -> nullcontext[None]:
@@ -116,11 +132,10 @@ class Transport:
         return nullcontext()
 
     def send(self, attempt: Attempt) -> Response:
-        deadline = Deadline(attempt.timeout)
-        with self._exchange(attempt, deadline) as (connection, _, response):
-            whole = _read_whole(connection, response, deadline)
+        with self._exchange(attempt) as (connection, tls_socket, response):
+            whole = _read_whole(tls_socket, response, attempt)
 
-        idle = self._idle[attempt.endpoint, attempt.request.lane]
+        idle = self._idle[attempt.address, attempt.request.lane]
         if self._is_closed or len(idle) >= IDLE_CONNECTIONS_MAX:
             connection.close()
         else:
@@ -128,46 +143,45 @@ class Transport:
         return whole
 
     def open(self, attempt: Attempt) -> Body:
-        deadline = Deadline(attempt.timeout)
-        with self._exchange(attempt, deadline) as (connection, tls_socket, response):
+        with self._exchange(attempt) as (_, tls_socket, response):
             if response.status != 200:
-                raise AttemptFailed.from_response(_read_whole(connection, response, deadline))
+                raise AttemptFailed.from_response(_read_whole(tls_socket, response, attempt))
             return Body(tls_socket, response)
 
-    def close(self) -> None:
-        self._is_closed = True
+    def drop_idle_connections(self) -> None:
         for idle in list(self._idle.values()):
             while connection := _take_usable(idle):
                 connection.close()
 
+    def close(self) -> None:
+        self._is_closed = True
+        self.drop_idle_connections()
+
     @contextmanager
     def _exchange(
-        self, attempt: Attempt, deadline: Deadline
+        self, attempt: Attempt
     ) -> Iterator[tuple[HTTPSConnection, socket.socket, HTTPResponse]]:
         """Sends the request. After any exception, the connection may still get its response."""
-        request = attempt.request
-        connection = _take_usable(self._idle[attempt.endpoint, request.lane]) or HTTPSConnection(
-            *attempt.endpoint, timeout=attempt.timeout, ssl_context=self._tls
+        endpoint, ip = attempt.address
+        idle = self._idle[attempt.address, attempt.request.lane]
+        connection = _take_usable(idle) or HTTPSConnection(
+            str(ip), endpoint.port, server_hostname=endpoint.host, ssl_context=self._tls
         )
         was_sent = False
         try:
+            connection.timeout = _time_left(attempt)
             if connection.is_closed:
                 connection.connect()
+                limit_unsent_bytes(connection.sock)
             # The connection forgets its socket if the response has `Connection: close`.
             tls_socket = connection.sock
 
-            connection.timeout = _time_left(deadline)
+            connection.timeout = _time_left(attempt)
             was_sent = True
             # A node that has closed the connection may have said why, as in a TLS alert.
             with suppress(ConnectionError, ssl.SSLEOFError):
-                connection.request(
-                    request.method,
-                    request.target,
-                    request.body,
-                    attempt.headers,
-                    preload_content=False,
-                )
-            connection.timeout = _time_left(deadline)
+                _write_request(connection, attempt)
+            connection.timeout = _time_left(attempt)
             yield connection, tls_socket, connection.getresponse()
         except BaseException as error:
             connection.close()
@@ -185,19 +199,30 @@ def _take_usable(idle: deque[HTTPSConnection]) -> HTTPSConnection | None:
     return None
 
 
-def _read_whole(
-    connection: HTTPSConnection, response: HTTPResponse, deadline: Deadline
-) -> Response:
+def _write_request(connection: HTTPSConnection, attempt: Attempt) -> None:
+    def pieces(body: bytes) -> Iterator[bytes]:
+        for start in range(0, len(body), PIECE_BYTES):
+            connection.sock.settimeout(_time_left(attempt))
+            yield body[start : start + PIECE_BYTES]
+
+    request = attempt.request
+    body = pieces(request.body) if request.body else None
+    length = {"Content-Length": str(len(request.body))} if request.body else {}
+    headers = attempt.headers | length
+    connection.request(request.method, request.target, body, headers, preload_content=False)
+
+
+def _read_whole(connection: socket.socket, response: HTTPResponse, attempt: Attempt) -> Response:
     chunks = []
     with closing(response):
         while response.length_remaining != 0 and (chunk := response.read1(CHUNK_BYTES)):
             chunks.append(chunk)
-            if connection.sock and response.length_remaining != 0:
-                connection.sock.settimeout(_time_left(deadline))
+            if response.length_remaining != 0 and not response.closed:
+                connection.settimeout(_time_left(attempt))
     return Response(response.status, response.headers, b"".join(chunks))
 
 
-def _time_left(deadline: Deadline) -> float:
-    if remaining := deadline.remaining:
-        return remaining
+def _time_left(attempt: Attempt) -> float:
+    if timeout := attempt.timeout:
+        return timeout
     raise TimeoutError

@@ -5,15 +5,17 @@ import inspect
 import os
 import ssl
 from asyncio import sleep
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from concurrent.futures import Future
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from types import SimpleNamespace
 from typing import Any, TypeAlias, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
 
 from .._clock import Deadline
-from .._http import Attempt, AttemptFailed, Lane, Response
+from .._http import PIECE_BYTES, Attempt, AttemptFailed, Lane, Response, limit_unsent_bytes
+from .._settings import Endpoint
 from .._waiting import Wait
 
 try:
@@ -22,7 +24,17 @@ try:
 except ImportError as missing:
     raise ImportError("rdb_client.aio needs aiohttp; install rdb-client[aio]") from missing
 
-__all__ = ["Body", "Event", "Returned", "Transport", "resolve", "shield", "sleep", "spawn"]
+__all__ = [
+    "Body",
+    "Event",
+    "Returned",
+    "Transport",
+    "resolve",
+    "shield",
+    "sleep",
+    "spawn",
+    "wait_for",
+]
 
 T = TypeVar("T")
 Returned: TypeAlias = Awaitable[T] | T
@@ -65,6 +77,12 @@ async def shield(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     return await asyncio.shield(spawn(work))
 
 
+async def wait_for(future: Future[T], timeout: float) -> T:
+    """Returns the result of another thread, or raises `TimeoutError`."""
+    async with asyncio.timeout(timeout):
+        return await asyncio.wrap_future(future)
+
+
 class Event:
     """An event with the interface of `threading.Event`."""
 
@@ -84,8 +102,9 @@ class Event:
 class Body:
     """A response that does not end."""
 
-    def __init__(self, response: aiohttp.ClientResponse) -> None:
+    def __init__(self, response: aiohttp.ClientResponse, release: ExitStack) -> None:
         self._response = response
+        self._release = release
 
     async def read(self, timeout: float) -> bytes | None:
         """Returns the next bytes, which are empty at the end, or `None` after the timeout."""
@@ -98,6 +117,42 @@ class Body:
 
     def close(self) -> None:
         self._response.close()
+        self._release.close()
+
+
+class Progress:
+    """Postpones the timeout of an attempt whenever bytes move."""
+
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt = attempt
+        self.limit = asyncio.timeout(attempt.timeout)
+        self.was_sent = False
+
+    def record(self) -> None:
+        # The task that uploads may outlive the attempt.
+        with suppress(RuntimeError):
+            self.limit.reschedule(asyncio.get_running_loop().time() + self._attempt.timeout)
+
+
+class Upload(aiohttp.Payload):
+    """A large request body, which reports its progress."""
+
+    def __init__(self, body: bytes, progress: Progress) -> None:
+        super().__init__(body)
+        self._size = len(body)
+        self._progress = progress
+
+    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
+        return str(self._value, encoding, errors)
+
+    async def write(self, writer: Any) -> None:
+        if transport := writer.transport:
+            transport.set_write_buffer_limits(PIECE_BYTES)
+            limit_unsent_bytes(transport.get_extra_info("socket"))
+        for start in range(0, len(self._value), PIECE_BYTES):
+            await writer.write(self._value[start : start + PIECE_BYTES])
+            await writer.drain()
+            self._progress.record()
 
 
 class Transport:
@@ -107,6 +162,8 @@ class Transport:
         self._tls = tls
         self._loop = asyncio.get_running_loop()
         self._pools: dict[Lane, aiohttp.ClientSession] = {}
+        # The attempts and streams of each open pool, including those that have been replaced.
+        self._users: Counter[aiohttp.ClientSession] = Counter()
         self._turns: dict[Lane, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(ATTEMPTS_MAX)
         )
@@ -136,18 +193,29 @@ class Transport:
                 yield
 
     async def send(self, attempt: Attempt) -> Response:
-        async with self._exchange(attempt) as response:
-            return await _read_whole(response)
+        progress = Progress(attempt)
+        with self._use_pool(attempt.request.lane) as pool:
+            async with self._exchange(pool, attempt, progress) as response:
+                return await _read_whole(response, progress)
 
     async def open(self, attempt: Attempt) -> Body:
-        async with self._exchange(attempt) as response:
-            if response.status != 200:
-                raise AttemptFailed.from_response(await _read_whole(response))
-            return Body(response)
+        progress = Progress(attempt)
+        with ExitStack() as release:
+            pool = release.enter_context(self._use_pool(attempt.request.lane))
+            async with self._exchange(pool, attempt, progress) as response:
+                if response.status != 200:
+                    raise AttemptFailed.from_response(await _read_whole(response, progress))
+                return Body(response, release.pop_all())
+
+    def drop_idle_connections(self) -> None:
+        """Replaces the pools, because aiohttp can only close all connections of one."""
+        self._pools.clear()
+        self._close_replaced_pools()
 
     async def close(self) -> None:
-        while self._pools:
-            _, pool = self._pools.popitem()
+        self._pools.clear()
+        while self._users:
+            pool, _ = self._users.popitem()
             await pool.close()
 
     def _check_loop(self) -> None:
@@ -155,9 +223,12 @@ class Transport:
             raise RuntimeError("this client belongs to another event loop; connect in each loop")
 
     @asynccontextmanager
-    async def _exchange(self, attempt: Attempt) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def _exchange(
+        self, pool: aiohttp.ClientSession, attempt: Attempt, progress: Progress
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
         request = attempt.request
-        progress = {"was_sent": False}
+        endpoint, ip = attempt.address
+        body = request.body
 
         async def send_once(
             outgoing: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
@@ -167,31 +238,54 @@ class Transport:
                 return await send(outgoing)
 
         with _translated_errors(progress):
-            async with asyncio.timeout(attempt.timeout):
-                yield await self._pool(request.lane).request(
+            async with progress.limit:
+                yield await pool.request(
                     request.method,
-                    URL(f"{attempt.endpoint}{request.target}", encoded=True),
-                    data=request.body,
+                    URL(f"{Endpoint(str(ip), endpoint.port)}{request.target}", encoded=True),
+                    data=Upload(body, progress) if body and len(body) > PIECE_BYTES else body,
                     headers=attempt.headers,
                     allow_redirects=False,
+                    ssl=self._tls,
+                    server_hostname=endpoint.host,
                     middlewares=[send_once],
                     trace_request_ctx=progress,
                 )
 
-    def _pool(self, lane: Lane) -> aiohttp.ClientSession:
+    @contextmanager
+    def _use_pool(self, lane: Lane) -> Iterator[aiohttp.ClientSession]:
         if lane not in self._pools:
-            tracing = aiohttp.TraceConfig()
-            tracing.on_connection_create_end.append(_record_connection)
-            tracing.on_connection_reuseconn.append(_record_connection)
-            self._pools[lane] = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._tls, limit=0),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                skip_auto_headers=["Accept-Encoding"],
-                timeout=aiohttp.ClientTimeout(total=None),
-                trace_configs=[tracing],
-            )
-            _open_pools.add(self._pools[lane])
-        return self._pools[lane]
+            self._pools[lane] = _create_pool()
+        pool = self._pools[lane]
+
+        self._users[pool] += 1
+        try:
+            yield pool
+        finally:
+            # The transport may have been closed meanwhile.
+            if pool in self._users:
+                self._users[pool] -= 1
+                self._close_replaced_pools()
+
+    def _close_replaced_pools(self) -> None:
+        for pool, users in list(self._users.items()):
+            if users == 0 and pool not in self._pools.values():
+                del self._users[pool]
+                spawn(pool.close)
+
+
+def _create_pool() -> aiohttp.ClientSession:
+    tracing = aiohttp.TraceConfig()
+    tracing.on_connection_create_end.append(_record_connection)
+    tracing.on_connection_reuseconn.append(_record_connection)
+    pool = aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(limit=0),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        skip_auto_headers=["Accept-Encoding"],
+        timeout=aiohttp.ClientTimeout(total=None),
+        trace_configs=[tracing],
+    )
+    _open_pools.add(pool)
+    return pool
 
 
 async def _acquire(semaphore: asyncio.Semaphore, deadline: Deadline) -> ExitStack:
@@ -207,17 +301,23 @@ async def _acquire(semaphore: asyncio.Semaphore, deadline: Deadline) -> ExitStac
 
 
 async def _record_connection(pool: object, trace: SimpleNamespace, event: object) -> None:
-    trace.trace_request_ctx["was_sent"] = True
+    trace.trace_request_ctx.was_sent = True
+    trace.trace_request_ctx.record()
 
 
-async def _read_whole(response: aiohttp.ClientResponse) -> Response:
+async def _read_whole(response: aiohttp.ClientResponse, progress: Progress) -> Response:
+    chunks = []
     async with response:
-        return Response(response.status, response.headers, await response.read())
+        progress.record()
+        async for chunk in response.content.iter_any():
+            chunks.append(chunk)
+            progress.record()
+    return Response(response.status, response.headers, b"".join(chunks))
 
 
 @contextmanager
-def _translated_errors(progress: dict[str, bool]) -> Iterator[None]:
+def _translated_errors(progress: Progress) -> Iterator[None]:
     try:
         yield
     except (aiohttp.ClientError, OSError) as error:
-        raise AttemptFailed.from_exception(error, progress["was_sent"]) from error
+        raise AttemptFailed.from_exception(error, progress.was_sent) from error

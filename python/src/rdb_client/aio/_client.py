@@ -80,7 +80,7 @@ def connect(
     cluster of `rdb dev` in the working directory.
 
     Args:
-        endpoints: The URLs of nodes or proxies. Calls use one until it fails, and then the next.
+        endpoints: The URLs of nodes or proxies. Calls use one of their addresses until it fails.
         ca: A PEM file with the CAs to trust, instead of those of the system.
         cert: A PEM file with a certificate to authenticate with.
         key: A PEM file with its private key.

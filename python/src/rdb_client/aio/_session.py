@@ -1,4 +1,4 @@
-"""Sends a client's requests, and retries them on its other endpoints."""
+"""Sends a client's requests, and retries them on its other addresses."""
 
 import os
 from collections.abc import Callable
@@ -6,11 +6,12 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from .. import _retries
-from .._clock import Deadline
+from .._addresses import Address, Addresses
+from .._clock import Deadline, now
 from .._errors import Rejected
 from .._http import Attempt, AttemptFailed, Request, Response
-from .._settings import Endpoint, Settings
-from ._adapter import Body, Returned, Transport, resolve, sleep
+from .._settings import Settings
+from ._adapter import Body, Returned, Transport, resolve, sleep, wait_for
 
 T = TypeVar("T")
 
@@ -26,6 +27,7 @@ class Resources:
     """What a client holds in one process."""
 
     transport: Transport
+    addresses: Addresses
     leases: set[Revocable] = field(default_factory=set)
     streams: set[Body] = field(default_factory=set)
 
@@ -39,7 +41,6 @@ class Session:
         self.responses = 0
         self._has_disconnected = False
         self.hashed_collections: set[str] = set()
-        self._preferred = settings.endpoints[0]
         # A forked child leaves the entry of its parent alone, which still uses those connections.
         self._resources_by_pid: dict[int, Resources] = {}
 
@@ -47,8 +48,9 @@ class Session:
     def resources(self) -> Resources:
         pid = os.getpid()
         if pid not in self._resources_by_pid:
+            resources = Resources(Transport(self.settings.tls), Addresses(self.settings.endpoints))
             # Of two threads, only the first adds its entry.
-            self._resources_by_pid.setdefault(pid, Resources(Transport(self.settings.tls)))
+            self._resources_by_pid.setdefault(pid, resources)
         return self._resources_by_pid[pid]
 
     async def send(self, request: Request) -> Response:
@@ -58,7 +60,7 @@ class Session:
     async def retry(self, request: Request, run: Callable[[Attempt], Returned[T]]) -> T:
         """Runs attempts until one does not raise `AttemptFailed`, or the call fails."""
         retries = _retries.Retries(request, self.settings)
-        following = None
+        addresses = self.resources.addresses
         while True:
             # The wait for a turn is not the node's fault, so it is no part of the attempt.
             async with self.resources.transport.turn(request.lane, retries.deadline):
@@ -66,27 +68,34 @@ class Session:
                 if self._has_disconnected or (self.is_closed and request.lane != "renewals"):
                     raise retries.final(Rejected("closed", "the client is closed"))
 
-                endpoint = following or self._preferred
-                attempt = retries.begin(endpoint)
+                attempt = retries.begin(addresses.choose(retries.failure_counts))
+                started_at = now()
                 try:
-                    return await resolve(run(attempt))
+                    if attempt.address.ip:
+                        return await resolve(run(attempt))
+                    await self._look_up(attempt)
+                    continue
                 except AttemptFailed as error:
                     failure = error
                 except BaseException:
-                    # Callers with a short deadline of their own would never leave a hung node.
-                    self.avoid(endpoint)
+                    self._record_cancellation(attempt, started_at)
                     raise
 
-            following = self.avoid(endpoint) if failure.is_temporary else endpoint
-            await sleep(retries.pause_after(endpoint, failure))
+            if failure.is_temporary:
+                self.avoid(attempt.address, failure.code)
+            await sleep(retries.pause_after(attempt.address, failure, addresses.all()))
 
-    def avoid(self, endpoint: Endpoint) -> Endpoint:
-        """Returns the next endpoint, at which new calls start if they would have started here."""
-        endpoints = self.settings.endpoints
-        following = endpoints[(endpoints.index(endpoint) + 1) % len(endpoints)]
-        if self._preferred == endpoint:
-            self._preferred = following
-        return following
+    def avoid(self, address: Address, code: str) -> None:
+        """Sends new calls to other addresses, after a failure with this code."""
+        resources = self.resources
+        if code in ("unreachable", "no_response", "tls"):
+            resources.addresses.record_silence(address)
+        else:
+            resources.addresses.record_error(address)
+
+        # A firewall that has forgotten this connection has probably forgotten the others too.
+        if code == "no_response":
+            resources.transport.drop_idle_connections()
 
     async def close(self) -> None:
         # This comes first, or a waiter would get the lock that a revocation frees, or a new lease.
@@ -106,10 +115,29 @@ class Session:
                 stream.close()
             await resources.transport.close()
 
+    async def _look_up(self, attempt: Attempt) -> None:
+        lookup = self.resources.addresses.names[attempt.address.endpoint].look_up()
+        try:
+            error = await wait_for(lookup, attempt.timeout)
+        except TimeoutError:
+            error = TimeoutError("timed out")
+        if error:
+            message = f"cannot resolve the name: {error}"
+            raise AttemptFailed("unreachable", message, may_have_applied=False)
+
+    def _record_cancellation(self, attempt: Attempt, started_at: float) -> None:
+        """Lets callers with a short deadline of their own leave a hung node."""
+        # A node is silent on purpose while a request waits for a lock.
+        if attempt.request.lane == "waits":
+            return
+        if self.resources.addresses.record_cancellation(attempt.address, started_at):
+            self.avoid(attempt.address, "no_response")
+
     async def _send_once(self, attempt: Attempt) -> Response:
         response = await self.resources.transport.send(attempt)
+        self.resources.addresses.record_response(attempt.address)
         if "Rdb-Stalled" in response.headers:
-            self.avoid(attempt.endpoint)
+            self.resources.addresses.record_error(attempt.address)
 
         # A web server at the wrong port must not acknowledge a write.
         is_page = response.headers.get("Content-Type", "").startswith("text/html")

@@ -2,11 +2,11 @@
 
 from collections import deque
 
+from .._addresses import Address
 from .._clock import Deadline
 from .._errors import Unavailable, rejection
 from .._http import Attempt, AttemptFailed, Request, parse_object
 from .._rows import Json
-from .._settings import Endpoint
 from ._adapter import Body
 from ._session import Session
 
@@ -15,9 +15,9 @@ SILENCE_SECONDS_MAX = 15.0
 
 
 class Stream:
-    def __init__(self, session: Session, endpoint: Endpoint, body: Body) -> None:
+    def __init__(self, session: Session, address: Address, body: Body) -> None:
         self._session = session
-        self._endpoint = endpoint
+        self._address = address
         self._body = body
         self._lines: deque[bytearray] = deque()
         self._partial_line = bytearray()
@@ -27,7 +27,7 @@ class Stream:
     @classmethod
     async def open(cls, session: Session, target: str) -> "Stream":
         async def open_once(attempt: Attempt) -> "Stream":
-            return cls(session, attempt.endpoint, await session.resources.transport.open(attempt))
+            return cls(session, attempt.address, await session.resources.transport.open(attempt))
 
         return await session.retry(Request("GET", target, lane="waits"), open_once)
 
@@ -80,5 +80,5 @@ class Stream:
         return self._body in self._session.resources.streams
 
     def _broken(self, code: str, message: str) -> Unavailable:
-        self._session.avoid(self._endpoint)
-        return Unavailable(code, f"{self._endpoint}: {message}")
+        self._session.avoid(self._address, code)
+        return Unavailable(code, f"{self._address}: {message}")
