@@ -2,6 +2,7 @@
 
 import math
 import re
+from collections.abc import Iterable
 from typing import TypeAlias
 
 Data: TypeAlias = str | bytes
@@ -22,6 +23,12 @@ def as_key(key: object, name: str = "key") -> bytes:
     if not encoded:
         raise ValueError(f"{name} must not be empty")
     return encoded
+
+
+def as_keys(keys: Iterable[object]) -> list[bytes]:
+    if isinstance(keys, str | bytes):
+        raise TypeError("keys must be a list of keys; use get for one key")
+    return [as_key(key) for key in keys]
 
 
 def as_text(key: bytes) -> str:

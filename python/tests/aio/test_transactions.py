@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import warnings
 
 import pytest
 
@@ -11,13 +12,14 @@ from ._adapter import rdb, together
 from .support import LONG, compact, contents, fails
 
 
-async def test_guarded_decrements_neither_conflict_nor_oversell(shop):
+@pytest.mark.parametrize("guard", ["ensure", "require"])
+async def test_guarded_decrements_neither_conflict_nor_oversell(shop, guard):
     await shop.put("stock", "12")
     runs = []
 
     def buy(tx, user):
         runs.append(user)
-        tx.require("stock", ">=", 1)
+        getattr(tx, guard)("stock", ">=", 1)
         tx.increment("stock", -1)
         tx.push("orders", user)
         return user
@@ -30,6 +32,104 @@ async def test_guarded_decrements_neither_conflict_nor_oversell(shop):
     assert len(runs) == 20
     assert (await shop.get("stock")).value == b"0"
     assert await shop.count("orders/") == 12
+
+
+async def test_ensure_counts_earlier_lines_without_a_read(relayed, relay):
+    def buy_twice(tx):
+        for _ in range(2):
+            tx.ensure("stock", ">=", 3)
+            tx.increment("stock", -3)
+
+    await relayed.put("stock", "11")
+    await relayed.transact(buy_twice)
+    assert not relay.seen('"get"')
+
+    with fails(rdb.ConditionFailed, "mismatch", "'stock' must be >= 3, but is 2"):
+        await relayed.transact(buy_twice)
+    assert await contents(relayed) == {"stock": b"5"}
+
+
+@pytest.mark.parametrize(
+    ("by", "op", "number", "holds"),
+    [
+        (1, ">", -(2**63), True),
+        (1, "!=", -(2**63), True),
+        (1, "<=", -(2**63), False),
+        (-1, "<", 2**63 - 1, True),
+        (-1, "=", 2**63 - 1, False),
+    ],
+)
+async def test_ensure_accepts_bounds_at_the_ends_of_the_range(shop, by, op, number, holds):
+    with contextlib.suppress(rdb.ConditionFailed):
+        await shop.transact(lambda tx: [tx.increment("n", by), tx.ensure("n", op, number)])
+    assert bool(await shop.get("n")) == holds
+
+
+async def test_ensure_fails_for_a_written_value_that_is_no_number(shop):
+    with fails(rdb.ConditionFailed, "mismatch", "is not a number"):
+        await shop.transact(lambda tx: [tx.put("n", "x"), tx.ensure("n", "!=", 0)])
+    assert await shop.get("n") is None
+
+
+@pytest.mark.parametrize("reads", [False, True])
+async def test_a_failed_ensure_precedes_the_errors_of_later_lines(shop, reads):
+    async def function(tx):
+        tx.ensure("n", ">", 0)
+        tx.update("n", ttl=LONG)
+        tx.increment("n")
+        if reads:
+            await tx.get("n")
+
+    with fails(rdb.ConditionFailed, "mismatch"):
+        await shop.transact(function)
+
+
+async def test_an_update_of_the_lifetime_leaves_the_number_to_ensure(shop):
+    await shop.put("n", "4")
+    await shop.transact(lambda tx: [tx.update("n", ttl=LONG), tx.ensure("n", "=", 4)])
+    assert (await shop.get("n")).ttl
+
+
+async def test_require_after_a_write_sees_the_old_number_and_warns(shop):
+    await shop.put("n", "3")
+    with pytest.warns(RuntimeWarning, match="'n'.*use ensure") as caught:
+        await shop.transact(lambda tx: [tx.increment("n", -3), tx.require("n", ">=", 3)])
+
+    assert caught[0].filename == __file__
+    assert await contents(shop) == {"n": b"0"}
+
+
+async def test_only_a_transaction_inside_a_function_warns(shop):
+    async def outer(tx):
+        await shop.transact(lambda inner: inner.increment("n"))
+
+    with pytest.warns(RuntimeWarning, match="commits on its own") as caught:
+        await shop.transact(outer)
+    assert caught[0].filename == __file__
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", RuntimeWarning)
+        await together(*[lambda: shop.transact(lambda tx: tx.increment("n"))] * 4)
+        await shop.transact(lambda tx: tx.increment("n"))
+    assert await contents(shop) == {"n": b"6"}
+
+
+async def test_get_many_is_one_request_and_conflicts_like_get(relayed, relay):
+    await relayed.put("a", "1")
+    seen = []
+
+    async def function(tx):
+        seen.append([row and row.value for row in await tx.get_many(["a", "b", "a"])])
+        if len(seen) == 1:
+            await relayed.put("b", "2")
+        tx.put("c", "")
+
+    await relayed.transact(function)
+
+    assert seen == [[b"1", None, b"1"], [b"1", b"2", b"1"]]
+    assert len(relay.seen('"get"')) == 2
+    with pytest.raises(TypeError, match="list of keys"):
+        await relayed.transact(lambda tx: tx.get_many("ab"))
 
 
 async def test_reads_are_a_snapshot_and_a_change_reruns_the_function(shop):

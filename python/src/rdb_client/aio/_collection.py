@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, TypeAlias, TypeVar, TypeVarTuple, overload
 
 from .. import _writes
-from .._arguments import Data, as_integer, as_key, as_limit, as_text
+from .._arguments import Data, as_integer, as_key, as_keys, as_limit, as_text
 from .._errors import Rejected
 from .._keys import KeyRange, entry_key, entry_number
 from .._rows import Json, Row, decode_row
@@ -48,10 +48,7 @@ class Collection:
 
     async def get_many(self, keys: Iterable[Data]) -> list[Row | None]:
         """Returns one result for each key. In an ordered collection, they are a snapshot."""
-        if isinstance(keys, str | bytes):
-            raise TypeError("keys must be a list of keys; use get for one key")
-        encoded = [as_key(key) for key in keys]
-
+        encoded = as_keys(keys)
         try:
             rows, _ = await self._routes.get_many(encoded, None)
             return rows

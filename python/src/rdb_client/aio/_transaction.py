@@ -5,15 +5,16 @@ unchanged, so the function appears to run at that instant.
 """
 
 import inspect
-import operator
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager
-from typing import Literal, NamedTuple
+import warnings
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 
 from .. import _writes
-from .._arguments import Data, as_integer, as_key, as_limit, as_text
+from .._arguments import Data, as_keys, as_limit, as_text
 from .._clock import Deadline, backoff
-from .._errors import Compacted, ConditionFailed, Conflict, Rejected
+from .._conditions import Condition, Relation
+from .._errors import Compacted, Conflict, OutcomeUnknown, Rejected, Unavailable
 from .._keys import KeyRange, successor
 from .._rows import Json, Row, decode, decode_row, encode
 from .._writes import Write
@@ -25,30 +26,8 @@ from ._routes import PAGE_ROWS, TXN_PARTS_MAX, Routes
 # With longer pauses, a function that has lost a few times would rarely get another chance.
 CONFLICT_PAUSE_MAX = 0.2
 
-RELATIONS: dict[str, Callable[[int, int], bool]] = {
-    "=": operator.eq,
-    "!=": operator.ne,
-    "<": operator.lt,
-    "<=": operator.le,
-    ">": operator.gt,
-    ">=": operator.ge,
-}
-
-
-class Requirement(NamedTuple):
-    key: bytes
-    op: str
-    number: int
-
-    def as_json(self) -> Json:
-        return encode(key=self.key) | {"op": self.op, "number": self.number}
-
-    def check(self, row: Row | None) -> None:
-        found = _writes.parse_number(row.value if row else None)
-        if found is None or not RELATIONS[self.op](found, self.number):
-            required = f"{as_text(self.key)!r} must be {self.op} {self.number}"
-            actual = "not a number" if found is None else found
-            raise ConditionFailed("mismatch", f"{required}, but is {actual}")
+# The transaction whose function this thread or task is running.
+_running: ContextVar["Transaction | None"] = ContextVar("rdb_client.transaction", default=None)
 
 
 class Transaction:
@@ -60,16 +39,29 @@ class Transaction:
         self._reads: dict[bytes, Row | None] = {}
         self._scanned: list[KeyRange] = []
         self._writes: dict[bytes, list[Write]] = {}
-        self._requirements: list[Requirement] = []
+        self._conditions: list[Condition] = []
+        self._has_ensured = False
         self._has_returned = False
         self._has_lost_snapshot = False
 
     async def get(self, key: Data) -> Row | None:
         """Returns the row. A row with a buffered write has the new value, and version 0."""
+        (row,) = await self.get_many([key])
+        return row
+
+    async def get_many(self, keys: Iterable[Data]) -> list[Row | None]:
+        """Returns what `get` would for each key, with one request."""
         self._check_running()
-        key = as_key(key)
-        stored = await self._stored(key)
-        return _writes.overlay(self._writes[key], stored) if key in self._writes else stored
+        encoded = as_keys(keys)
+        await self._load(encoded)
+
+        rows = []
+        for key in encoded:
+            stored = self._reads.get(key)
+            rows.append(
+                _writes.overlay(self._writes[key], stored) if key in self._writes else stored
+            )
+        return rows
 
     async def scan(
         self,
@@ -143,18 +135,25 @@ class Transaction:
         """Creates rows under the next numbers of the counter `key`, without a conflict."""
         self._add(_writes.push(key, (value, *more), lifetime(self._routes, ttl, lease)))
 
-    def require(
-        self, key: Data, op: Literal["=", "==", "!=", "<", "<=", ">", ">="], number: int
-    ) -> None:
-        """Makes the commit raise `ConditionFailed` unless the row's number compares like this.
+    def ensure(self, key: Data, op: Relation, number: int) -> None:
+        """Makes the transaction raise `ConditionFailed` unless the row's number compares like this.
 
-        It sees the value before this transaction's writes. A missing row counts as 0.
+        It sees the function's earlier writes, as `get` does, but reads nothing, and so causes no
+        conflict. The error comes after the function has ended. A missing row counts as 0.
         """
         self._check_running()
-        relation = "=" if op == "==" else op
-        if relation not in RELATIONS:
-            raise ValueError(f"op must be one of {', '.join(RELATIONS)}, not {op!r}")
-        self._requirements.append(Requirement(as_key(key), relation, as_integer(number, "number")))
+        condition = Condition.of(key, op, number)
+        self._conditions.append(condition.after(self._writes.get(condition.key, [])))
+        self._has_ensured = True
+
+    def require(self, key: Data, op: Relation, number: int) -> None:
+        """Acts like `ensure`, but sees the number before this transaction's writes."""
+        self._check_running()
+        condition = Condition.of(key, op, number)
+        if condition.key in self._writes:
+            problem = f"require does not see the earlier write to {as_text(condition.key)!r}"
+            warnings.warn(f"{problem}; use ensure", RuntimeWarning, stacklevel=2)
+        self._conditions.append(condition)
 
     def _check_running(self) -> None:
         if self._has_returned:
@@ -173,17 +172,18 @@ class Transaction:
             self._has_lost_snapshot = True
             raise
 
-    async def _stored(self, key: bytes) -> Row | None:
-        """Returns the row in the snapshot, unless a write has replaced it."""
-        if key in self._writes and self._writes[key][0].replaces_row:
-            return None
+    async def _load(self, keys: list[bytes]) -> None:
+        """Reads these rows of the snapshot, except those that a write has replaced."""
+        replaced = {
+            key for key in keys if key in self._writes and self._writes[key][0].replaces_row
+        }
+        needed = [key for key in dict.fromkeys(keys) if key not in replaced]
 
-        while key not in self._reads:
+        while missing := [key for key in needed if key not in self._reads]:
             with self._reading_snapshot():
-                (row,), revision = await self._routes.get_many([key], self._revision)
+                rows, revision = await self._routes.get_many(missing, self._revision)
             if self._pin(revision):
-                self._reads[key] = row
-        return self._reads[key]
+                self._reads.update(zip(missing, rows, strict=True))
 
     async def _read_page(self, keys: KeyRange, limit: int) -> tuple[dict[bytes, Row], KeyRange]:
         """Returns the first rows in the snapshot, and the range in which it has no others."""
@@ -203,16 +203,43 @@ class Transaction:
             self._revision = revision
         return self._revision == revision
 
+    async def _call(self, function: Callable[["Transaction"], object]) -> object:
+        outer = _running.set(self)
+        try:
+            return await resolve(function(self))
+        except (Compacted, OutcomeUnknown, Unavailable):
+            raise
+        except Exception:
+            await self._prefer_failed_ensure()
+            raise
+        finally:
+            self._has_returned = True
+            _running.reset(outer)
+
+    async def _prefer_failed_ensure(self) -> None:
+        """Raises the error of an `ensure` that would have ended the function before another one."""
+        if self._has_ensured:
+            with suppress(Unavailable):
+                await self._check_conditions()
+
     async def _commit(self, fence: Lock | None) -> bool:
         """Returns false after a conflict."""
         if self._has_lost_snapshot:
             return False
         # The snapshot was current during the call, so reads alone need no check.
-        if not (self._writes or self._requirements or fence):
+        if not (self._writes or self._conditions or fence):
             return True
 
+        if any(condition.always_fails for condition in self._conditions):
+            await self._check_conditions()
+
         _check_size(len(self._writes), "writes")
-        operations = [await self._merged(key) for key in self._writes]
+        try:
+            operations = [await self._merged(key) for key in self._writes]
+        except Rejected:
+            await self._prefer_failed_ensure()
+            raise
+
         compare = self._comparisons() + (fence.lease._fence if fence else [])
         _check_size(len(compare), "comparisons, one for each row that it reads")
         if fence:
@@ -228,7 +255,8 @@ class Transaction:
         pending = self._writes[key]
         if len(pending) == 1:
             return pending[0].as_json()
-        return _writes.merge(pending, await self._stored(key)).as_json()
+        await self._load([key])
+        return _writes.merge(pending, self._reads.get(key)).as_json()
 
     def _comparisons(self) -> list[Json]:
         # A range finds new and changed rows. A deleted one needs the comparison of its key.
@@ -236,20 +264,30 @@ class Transaction:
         ranges = [keys.as_json() | unchanged for keys in self._scanned if not keys.is_empty]
         versions = {key: row.version if row else 0 for key, row in self._reads.items()}
         rows = [encode(key=key) | {"version": version} for key, version in versions.items()]
-        return rows + ranges + [requirement.as_json() for requirement in self._requirements]
+        numbers = [part for condition in self._conditions for part in condition.comparisons()]
+        return rows + ranges + numbers
 
     async def _raise_unless_conflict(self, fence: Lock | None, failed_at: int) -> None:
         if fence:
             await fence.lease._verify_fence()
             fence._check()
 
-        # A requirement may follow from the function's reads, so it must fail in their snapshot.
         self._pin(failed_at)
-        keys = [requirement.key for requirement in self._requirements]
+        await self._check_conditions()
+
+    async def _check_conditions(self) -> None:
+        """Raises the error of the first condition that fails.
+
+        A condition may follow from the function's reads, so it must fail in their snapshot.
+        """
+        keys = [condition.key for condition in self._conditions if condition.written is None]
         with self._reading_snapshot():
             rows, _ = await self._routes.get_many(keys, self._revision)
-        for requirement, row in zip(self._requirements, rows, strict=True):
-            requirement.check(row)
+
+        stored = dict(zip(keys, rows, strict=True))
+        for condition in self._conditions:
+            if failure := condition.failure(stored.get(condition.key)):
+                raise failure
 
 
 async def run(
@@ -261,27 +299,30 @@ async def run(
     if fence and fence.lease._routes.collection != routes.collection:
         raise ValueError("a fence must be in the transaction's collection; use its token elsewhere")
 
+    outer = _running.get()
+    if outer and not outer._has_returned:
+        danger = "it stays if the outer one fails, and is repeated if that runs again"
+        message = f"a transaction inside a transaction function commits on its own: {danger}"
+        warnings.warn(message, RuntimeWarning, stacklevel=3)
+
     deadline = Deadline(routes.session.settings.timeout)
     conflicts = 0
     while True:
         tx = Transaction(routes)
         try:
-            result = await resolve(function(tx))
+            result = await tx._call(function)
             if inspect.isgenerator(result) or inspect.isasyncgen(result):
                 raise TypeError("a transaction function must not return a generator; use a list")
-            tx._has_returned = True
             if await tx._commit(fence):
                 return result
         except Compacted:
             if not tx._has_lost_snapshot:
                 raise
-        finally:
-            tx._has_returned = True
 
         await sleep(min(backoff(conflicts, CONFLICT_PAUSE_MAX), deadline.remaining))
         conflicts += 1
         if deadline.has_passed:
-            advice = "read fewer rows, or use require and increment"
+            advice = "read fewer rows, or use ensure and increment"
             raise Conflict("conflict", f"the transaction conflicted {conflicts} times; {advice}")
 
 
