@@ -23,8 +23,22 @@ def test_the_package_has_the_version_of_the_server():
 
 def test_only_the_asyncio_api_needs_aiohttp():
     without = "import sys; sys.modules['aiohttp'] = None; import rdb_client"
-    assert python("-c", without).returncode == 0
+    assert python("-c", f"{without}; rdb_client.connect()").returncode == 0
     assert "install rdb-client[aio]" in python("-c", f"{without}.aio").stderr
+
+
+def test_the_plugin_imports_nothing_until_it_is_used():
+    program = (
+        "import sys, pytest; before = set(sys.modules); import rdb_client.pytest_plugin; "
+        "print(*sorted(set(sys.modules) - before))"
+    )
+    assert python("-c", program).stdout.split() == ["rdb_client", "rdb_client.pytest_plugin"]
+
+
+def test_the_package_lists_and_exports_its_names_before_their_first_use():
+    assert "'connect'" in python("-c", "import rdb_client; print(dir(rdb_client))").stdout
+    assert python("-c", "from rdb_client import *; connect, Row").returncode == 0
+    assert "has no attribute 'none'" in python("-c", "import rdb_client; rdb_client.none").stderr
 
 
 def test_the_fixture_gives_each_test_an_empty_collection(monkeypatch):
