@@ -124,6 +124,7 @@ async def test_a_role_needs_only_the_prefix_of_its_queue(secured, name):
 
     async with connect("write") as producer, connect("read", "write") as worker:
         assert await producer.collection(name).queue("mail").put("hello") is None
+        await producer.collection(name).queue("mail").put("later", delay=3600)
         with fails(rdb.AuthError, "forbidden"):
             await producer.collection(name).get("mail")
 

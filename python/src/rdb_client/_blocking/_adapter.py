@@ -16,6 +16,7 @@ from contextlib import closing, contextmanager, nullcontext, suppress
 from threading import Event
 from time import sleep
 from typing import Annotated, TypeAlias, TypeVar
+from weakref import WeakValueDictionary
 
 from urllib3 import HTTPResponse
 from urllib3.connection import HTTPSConnection
@@ -121,6 +122,7 @@ class Transport:
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._tls = tls
         self._idle: dict[tuple[Address, Lane], deque[HTTPSConnection]] = defaultdict(deque)
+        self._watchers: WeakValueDictionary[str, threading.Semaphore] = WeakValueDictionary()
         self._is_closed = False
 
     def turn(self, lane: Lane, deadline: Deadline) -> nullcontext[None]:
@@ -130,6 +132,17 @@ class Transport:
     def lock_turn(self, lock: str, wait: Wait) -> nullcontext[None]:
         """Does not wait, because one thread's TLS handshake does not block the others."""
         return nullcontext()
+
+    @contextmanager
+    def queue_turn(self, queue: str, wait: Wait) -> Iterator[None]:
+        """Waits until no other thread watches the queue, or raises `WaitTimeout`."""
+        watcher = self._watchers.setdefault(queue, threading.Semaphore())
+        while not watcher.acquire(timeout=min(wait.remaining, threading.TIMEOUT_MAX)):
+            wait.check()
+        try:
+            yield
+        finally:
+            watcher.release()
 
     def send(self, attempt: Attempt) -> Response:
         with self._exchange(attempt) as (connection, tls_socket, response):

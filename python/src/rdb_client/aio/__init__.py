@@ -16,9 +16,10 @@ from .._rows import Batch, Event, Leader, Row
 from ._client import Client, connect
 from ._collection import Collection
 from ._election import Election
+from ._job import Job
 from ._lease import Lease
 from ._lock import Lock
-from ._queue import Job, Queue
+from ._queue import Queue
 from ._transaction import Transaction
 from ._watch import Watch
 

@@ -169,6 +169,7 @@ class Transport:
         )
         self._starting_locks = asyncio.Semaphore(STARTING_LOCKS_MAX)
         self._waiters: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+        self._watchers: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
 
     @asynccontextmanager
     async def turn(self, lane: Lane, deadline: Deadline) -> AsyncIterator[None]:
@@ -191,6 +192,14 @@ class Transport:
                 timer = self._loop.call_later(START_SECONDS, turn.close)
                 turn.callback(timer.cancel)
                 yield
+
+    @asynccontextmanager
+    async def queue_turn(self, queue: str, wait: Wait) -> AsyncIterator[None]:
+        """Waits until no other task watches the queue, or raises `WaitTimeout`."""
+        watcher = self._watchers.setdefault(queue, asyncio.Semaphore())
+        with await _acquire(watcher, wait):
+            wait.check()
+            yield
 
     async def send(self, attempt: Attempt) -> Response:
         progress = Progress(attempt)

@@ -1,5 +1,6 @@
 """Leases that renew themselves, and count as lost before the cluster can end them."""
 
+import math
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -39,6 +40,7 @@ class Lease:
         self._ended = Event()
         # The comparisons that hold while the lock or claim of this lease exists.
         self._fence: list[Json] = []
+        self._time_limit = Deadline(math.inf)
 
     def __repr__(self) -> str:
         return f"<Lease {self.id}{', lost' if self.lost else ''}>"
@@ -48,6 +50,8 @@ class Lease:
         """Whether the lease may have ended. That is final."""
         if self._loss is None and os.getpid() != self._pid:
             self._loss = "it belongs to the parent process"
+        if self._loss is None and self._time_limit.has_passed:
+            self._loss = "its time limit has passed"
         if self._loss is None and self._time_left() == 0:
             self._loss = "no renewal succeeded in time"
         return self._loss is not None
@@ -56,7 +60,8 @@ class Lease:
         """Waits until the lease is lost or `wait` has passed, and returns whether it is lost."""
         deadline = Deadline(as_wait(wait))
         while not self.lost and not deadline.has_passed:
-            await self._ended.wait(min(deadline.remaining, self._time_left(), CLOCK_CHECK_SECONDS))
+            time_left = min(self._time_left(), self._time_limit.remaining)
+            await self._ended.wait(min(deadline.remaining, time_left, CLOCK_CHECK_SECONDS))
         return self.lost
 
     def _time_left(self, share: float = TRUSTED_SHARE) -> float:
@@ -80,6 +85,10 @@ class Lease:
                 await self.wait_lost(RETRY_PAUSE)
             except Error as error:
                 self._lose(error.message)
+
+        # The block may hang, so its job must not wait for the block's end.
+        if self._time_limit.has_passed:
+            await self._revoke(min(self._routes.session.settings.timeout, self.ttl))
 
     async def _renew(self) -> None:
         requested_at = _clock.now()

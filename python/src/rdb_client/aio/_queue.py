@@ -1,28 +1,31 @@
 """A work queue.
 
 A job of the queue `mail` is the pushed row `mail/ID`. Its worker has the leased row
-`mail.claims/ID`, and `mail.attempts/ID` counts its deliveries.
+`mail.claims/ID`, and `mail.attempts/ID` counts its deliveries. Jobs that are not due yet
+wait elsewhere, as `_delays` describes.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+import math
+import time
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import Any, NamedTuple, TypeVar, overload
+from typing import Any, NamedTuple
 
 from .. import _writes
-from .._arguments import INT64, Data, as_key, as_text
+from .._arguments import INT64, Data, as_key, as_seconds, as_text
+from .._clock import Deadline
+from .._delays import MOVE_JOBS_MAX, Delays
 from .._errors import Compacted, Unavailable
+from .._http import target
 from .._keys import ENTRY_DIGITS, KeyRange, entry_key, entry_number, successor
-from .._rows import Batch, Json, Row, decode, decode_row, encode
+from .._rows import Batch, Json, decode, decode_row, encode
 from .._waiting import INTERRUPTIONS, Wait
-from . import _lease, _single_write, _transaction
-from ._adapter import resolve, sleep
-from ._lease import Lease
-from ._lock import Lock
+from . import _lease, _single_write
+from ._adapter import sleep
+from ._job import Job, JobKeys
+from ._lease import CLOCK_CHECK_SECONDS, Lease
 from ._routes import Routes
-from ._transaction import Transaction
 from ._watch import MISSING_POLL_SECONDS, Watch
-
-T = TypeVar("T")
 
 # The longest key, less `.attempts/ID`.
 NAME_BYTES_MAX = 1506
@@ -35,51 +38,15 @@ FIRST_PAGE_JOBS = 32
 PAGE_JOBS_MAX = 1024
 
 
-class JobKeys(NamedTuple):
-    job: bytes
-    claim: bytes
-    attempts: bytes
+class Page(NamedTuple):
+    """What a search has read."""
 
-
-class Job(Lock):
-    """A job that this worker has claimed. `attempts` is 1 at its first delivery."""
-
-    def __init__(self, lease: Lease, keys: JobKeys, token: int, row: Row, attempts: int) -> None:
-        # A claim may have replaced an imported one. A cleared queue gives out its numbers again.
-        fence = [
-            encode(key=keys.claim) | {"version": token},
-            encode(key=keys.job) | {"created": row.created},
-        ]
-        super().__init__(f"the claim on {row.key!r}", lease, keys.claim, token, fence)
-        self.id = row.key[-ENTRY_DIGITS:]
-        self.value = row.value
-        self.attempts = attempts
-        self._keys = keys
-
-    @overload
-    async def complete(self, fn: None = None) -> None: ...
-
-    @overload
-    async def complete(self, fn: Callable[[Transaction], Awaitable[T]]) -> T: ...
-
-    @overload
-    async def complete(self, fn: Callable[[Transaction], T]) -> T: ...
-
-    async def complete(self, fn: Callable[[Transaction], object] | None = None) -> object:
-        """Removes the job in one transaction with the writes of `fn`, and returns its result.
-
-        Only those writes happen exactly once. Raises `LeaseLost` if the claim has ended.
-        """
-
-        async def finish(tx: Transaction) -> object:
-            for key in self._keys:
-                tx.delete(key)
-            return None if fn is None else await resolve(fn(tx))
-
-        self._check()
-        result = await _transaction.run(self.lease._routes, finish, fence=self)
-        self.lease._lose("the job is complete")
-        return result
+    free: list[int]
+    rest: bytes | None
+    """Where the next page starts."""
+    revision: int
+    next_due: float
+    """When the first delayed job is due."""
 
 
 class Queue:
@@ -92,66 +59,109 @@ class Queue:
         self._name = name
         self._claims = name + b".claims"
         self._attempts = name + b".attempts"
+        self._delays = Delays(name)
 
-    async def put(self, value: Data, *more: Data, idempotency_key: str | None = None) -> str | Any:
-        """Adds jobs. Returns the last one's id, or `None` if this client may not read the queue."""
+    async def put(
+        self, value: Data, *more: Data, delay: float = 0, idempotency_key: str | None = None
+    ) -> str | Any:
+        """Adds jobs, which are due after `delay`.
+
+        Returns the last one's id, or `None` if it is delayed or this client may not read the queue.
+        """
         push = _writes.push(self._name, (value, *more), {})
+        if delay != 0:
+            txn = self._delays.put_txn(push.values, delay, idempotency_key)
+            await self._routes.txn(txn, writes=True)
+            return None
+
         result = await _single_write.run(self._routes, push, idempotency_key)
         return str(int(result["value"])).zfill(ENTRY_DIGITS) if "value" in result else None
 
     @asynccontextmanager
-    async def take(self, *, ttl: float = 30, wait: float | None = None) -> AsyncIterator[Job]:
-        """Waits for a job, and keeps it claimed during the block.
+    async def take(
+        self, *, ttl: float = 30, wait: float | None = None, time_limit: float | None = None
+    ) -> AsyncIterator[Job]:
+        """Waits for a job, and keeps it claimed during the block, for at most `time_limit`.
 
         The job is delivered again unless the block completes it: at once, or after `ttl` if this
         process dies. Raises `WaitTimeout` after `wait`.
         """
         ttl = _lease.as_ttl(ttl)
+        seconds = math.inf if time_limit is None else as_seconds(time_limit, "time_limit")
         deadline = Wait(wait, f"a job in {as_text(self._name)!r}")
-        while True:
-            try:
-                async with AsyncExitStack() as cleanup:
-                    job, revision = await self._claim_oldest(cleanup, ttl, deadline)
-                    if job:
-                        release = cleanup.pop_all()
-                        break
-                deadline.check()
-                await self._wait_for_work(revision, deadline)
-            except INTERRUPTIONS as error:
-                await sleep(deadline.pause_after(error))
-                deadline.check()
 
-        async with release:
+        async with AsyncExitStack() as release:
+            job = await self._next_job(release, ttl, deadline)
+            job.lease._time_limit = Deadline(seconds)
             yield job
 
-    async def _claim_oldest(
-        self, cleanup: AsyncExitStack, ttl: float, deadline: Wait
-    ) -> tuple[Job | None, int]:
-        """Returns a job if one is free, and the revision at which the search began."""
+    async def _next_job(self, release: AsyncExitStack, ttl: float, deadline: Wait) -> Job:
+        """Searches once, and then waits behind the client's other idle workers.
+
+        Busy workers thus search in parallel, while a new job wakes only one idle worker.
+        """
+        transport = self._routes.session.resources.transport
+        async with AsyncExitStack() as turn:
+            has_turn = False
+            while True:
+                try:
+                    job, page = await self._search(release, ttl, deadline)
+                    if job:
+                        return job
+                    deadline.check()
+
+                    if has_turn:
+                        await self._wait_for_work(page, deadline)
+                    else:
+                        queue = target(self._routes.collection, self._name)
+                        await turn.enter_async_context(transport.queue_turn(queue, deadline))
+                        has_turn = True
+                except INTERRUPTIONS as error:
+                    await sleep(deadline.pause_after(error))
+                    deadline.check()
+
+    async def _search(
+        self, release: AsyncExitStack, ttl: float, deadline: Wait
+    ) -> tuple[Job | None, Page]:
+        """Returns the first page, and the oldest free job, whose lease it adds to `release`."""
+        start = self._entries(self._name).start
         limit = FIRST_PAGE_JOBS
-        free, rest, revision = await self._list_free(self._entries(self._name).start, limit)
+        first = await self._read_page(start, limit)
         deadline.record_contact()
+        if first.next_due < time.time():
+            await self._move_due_jobs()
+            first = await self._read_page(start, limit)
 
+        page = first
         lease: Lease | None = None
-        while True:
-            for first in range(0, len(free), CANDIDATES_MAX):
-                lease = lease or await cleanup.enter_async_context(_lease.hold(self._routes, ttl))
-                if job := await self._claim(free[first : first + CANDIDATES_MAX], lease):
-                    return job, revision
-            if rest is None:
-                return None, revision
+        async with AsyncExitStack() as cleanup:
+            while True:
+                for at in range(0, len(page.free), CANDIDATES_MAX):
+                    if lease is None:
+                        lease = await cleanup.enter_async_context(_lease.hold(self._routes, ttl))
+                    if job := await self._claim(page.free[at : at + CANDIDATES_MAX], lease):
+                        await release.enter_async_context(cleanup.pop_all())
+                        return job, first
+                if page.rest is None:
+                    return None, first
 
-            limit = min(2 * limit, PAGE_JOBS_MAX)
-            free, rest, _ = await self._list_free(rest, limit)
+                limit = min(2 * limit, PAGE_JOBS_MAX)
+                page = await self._read_page(page.rest, limit)
 
-    async def _list_free(self, start: bytes, limit: int) -> tuple[list[int], bytes | None, int]:
-        """Returns a page's unclaimed jobs, where the next page starts, and the revision."""
+    async def _move_due_jobs(self) -> None:
+        due = self._delays.due_keys().as_json() | {"limit": MOVE_JOBS_MAX}
+        (page,), _ = await self._routes.read([{"range": due}])
+        if rows := [decode_row(row) for row in page["rows"]]:
+            await self._routes.txn(self._delays.move_txn(rows), writes=True)
+
+    async def _read_page(self, start: bytes, limit: int) -> Page:
         position = start.removeprefix(self._name)
         reads = []
         for counter in (self._name, self._claims):
             keys = KeyRange(counter + position, self._entries(counter).end)
             reads.append({"range": keys.as_json() | {"limit": limit, "keys_only": True}})
-        (jobs, claims), revision = await self._routes.read(reads)
+        reads.append({"range": self._delays.keys.as_json() | {"limit": 1, "keys_only": True}})
+        (jobs, claims, delayed), revision = await self._routes.read(reads)
 
         # An import drops leases, so such a claim would never end.
         live = [row for row in claims["rows"] if "lease" in row]
@@ -159,12 +169,15 @@ class Queue:
         numbers = [entry_number(self._name, decode(row, "key")) for row in jobs["rows"]]
         free = [number for number in numbers if number and number not in claimed]
         rest = successor(decode(jobs["rows"][-1], "key")) if jobs["more"] else None
-        return free, rest, revision
+        due_times = [self._delays.due_time(decode(row, "key")) for row in delayed["rows"]]
+        return Page(free, rest, revision, min(due_times, default=math.inf))
 
     async def _claim(self, numbers: list[int], lease: Lease) -> Job | None:
         """Claims the first of these jobs that is still free."""
         counters = (self._name, self._claims, self._attempts)
-        candidates = [JobKeys(*(entry_key(key, number) for key in counters)) for number in numbers]
+        candidates = [
+            JobKeys(self._name, *(entry_key(key, number) for key in counters)) for number in numbers
+        ]
         outcome = await self._routes.txn(_claim_txn(candidates, lease), writes=True)
         # After an error, the end of the lease frees the job.
         lease._check("the lease for a job")
@@ -179,19 +192,30 @@ class Queue:
             outcome = next(iter(outcome["results"]), {})
         return None
 
-    async def _wait_for_work(self, revision: int, deadline: Wait) -> None:
-        """Returns once a job may have become free after this revision, or at the deadline."""
-        if revision == 0:
+    async def _wait_for_work(self, page: Page, deadline: Wait) -> None:
+        """Returns once a job may have become free or due since this page, or at the deadline."""
+        if page.revision == 0:
             await sleep(min(MISSING_POLL_SECONDS, deadline.remaining))
             return
 
-        # The claims sort just before the jobs, so one watch covers both.
+        # The claims and the delayed jobs sort just before the jobs, so one watch covers all three.
         keys = KeyRange(self._entries(self._claims).start, self._entries(self._name).end)
+        next_due = page.next_due
         with suppress(Compacted):
-            async with Watch(self._routes, keys, revision) as watch:
-                while batch := await watch.poll(deadline.remaining):
-                    if self._frees_job(batch) or deadline.has_passed:
-                        return
+            async with Watch(self._routes, keys, page.revision) as watch:
+                while not deadline.has_passed and (until_due := next_due - time.time()) > 0:
+                    # The wall clock may jump while a job is delayed.
+                    pause = (
+                        until_due if until_due == math.inf else min(until_due, CLOCK_CHECK_SECONDS)
+                    )
+                    if batch := await watch.poll(min(pause, deadline.remaining)):
+                        if self._frees_job(batch):
+                            return
+                        next_due = min(next_due, self._first_due_time(batch))
+
+    def _first_due_time(self, batch: Batch) -> float:
+        keys = [as_key(event.key) for event in batch.events if event.type == "put"]
+        return min(map(self._delays.due_time, keys), default=math.inf)
 
     def _frees_job(self, batch: Batch) -> bool:
         def numbers(counter: bytes, kind: str) -> set[int]:
