@@ -14,6 +14,7 @@ ADAPTER = "_adapter.py"
 
 RENAMED = {
     "AbstractAsyncContextManager": "AbstractContextManager",
+    "AsyncContextDecorator": "ContextDecorator",
     "AsyncExitStack": "ExitStack",
     "aclosing": "closing",
     "anext": "next",

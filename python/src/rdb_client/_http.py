@@ -14,6 +14,7 @@ from ._addresses import Address
 from ._clock import Deadline
 from ._errors import OutcomeUnknown
 from ._rows import Json
+from ._settings import Settings
 
 Lane: TypeAlias = Literal["calls", "renewals", "waits"]
 """Each lane has its own connections, so that neither a renewal nor a call queues behind a wait."""
@@ -45,6 +46,7 @@ class Request:
 class Attempt(NamedTuple):
     request: Request
     address: Address
+    settings: Settings
     headers: dict[str, str]
     silence: float
     """It fails if nothing is sent or received for this many seconds."""
@@ -78,6 +80,10 @@ class AttemptFailed(Exception):
     is_temporary: bool = True
     status: int = 0
     retry_after: float = 0.0
+
+    @property
+    def rejects_credentials(self) -> bool:
+        return self.code == "tls" or self.status in (401, 403)
 
     @classmethod
     def from_exception(cls, error: BaseException, was_sent: bool) -> Self:

@@ -34,6 +34,7 @@ class Retries:
 
     def __init__(self, request: Request, settings: Settings) -> None:
         self._request = request
+        self._settings = settings
         self._headers = _headers(request, settings)
 
         timeout = settings.timeout if request.timeout is None else request.timeout
@@ -59,7 +60,20 @@ class Retries:
             "Host": address.endpoint.authority,
             "Rdb-Timeout-Ms": str(milliseconds(NODE_SHARE * timeout)),
         }
-        return Attempt(self._request, address, headers, self._silence, self.deadline)
+        return Attempt(
+            self._request, address, self._settings, headers, self._silence, self.deadline
+        )
+
+    def switch_to(self, settings: Settings) -> bool:
+        """Returns whether the call starts again with these credentials, after a rejection."""
+        # Each principal has its own idempotency keys, so another one could apply a write again.
+        if settings is self._settings or self._may_have_applied:
+            return False
+
+        self._settings = settings
+        self._headers = _headers(self._request, settings)
+        self._failures.clear()
+        return True
 
     def pause_after(
         self, address: Address, failure: AttemptFailed, addresses: list[Address]

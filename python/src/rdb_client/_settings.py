@@ -5,9 +5,9 @@ import os
 import re
 import ssl
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import NamedTuple, NoReturn, TypeAlias
+from typing import NamedTuple, NoReturn, Self, TypeAlias
 from urllib.parse import urlsplit
 
 from ._arguments import as_header, as_seconds
@@ -35,6 +35,23 @@ class Endpoint(NamedTuple):
         return self.port if self.host in ("localhost", "127.0.0.1") else None
 
 
+class CredentialFiles(NamedTuple):
+    ca: Path | None = None
+    cert: Path | None = None
+    key: Path | None = None
+    token: Path | None = None
+
+    @classmethod
+    def of(cls, *files: File | None) -> Self:
+        """Makes the paths absolute, because the application may change its directory."""
+        return cls(*(Path(os.path.expanduser(file)).absolute() if file else None for file in files))
+
+    def stamps(self) -> list[tuple[int, int, int]]:
+        """Returns what changes when one of the files is written or replaced."""
+        found = [file.stat() for file in self if file and os.path.isfile(file)]
+        return [(status.st_ino, status.st_size, status.st_ctime_ns) for status in found]
+
+
 @dataclass(frozen=True)
 class Settings:
     endpoints: list[Endpoint]
@@ -42,6 +59,22 @@ class Settings:
     tls: ssl.SSLContext
     token: str | None = field(default=None, repr=False)
     timeout: float = DEFAULT_TIMEOUT
+    files: CredentialFiles = field(default_factory=CredentialFiles)
+    stamps: list[tuple[int, int, int]] = field(default_factory=list)
+
+    def reloaded(self) -> Self:
+        """Returns new settings if their files have changed, and are usable."""
+        files = self.files
+        try:
+            stamps = files.stamps()
+            if stamps == self.stamps:
+                return self
+            token = _as_token(_read_token(files.token)) if files.token else self.token
+            tls = _tls_context(files.ca, files.cert, files.key)
+        except (OSError, ValueError):
+            # A rotation may be half done.
+            return self
+        return replace(self, tls=tls, token=token, stamps=stamps)
 
 
 def resolve(
@@ -65,16 +98,24 @@ def resolve(
     if cert is None and key is None:
         cert = _variable("CERT")
         key = _variable("KEY")
-    token = _token_from_variables() if token is None else token
-    if isinstance(token, str):
-        token = token.strip()
+    for name, file in (("ca", ca), ("cert", cert), ("key", key)):
+        if not isinstance(file, str | os.PathLike | None) or "-----BEGIN" in str(file):
+            raise TypeError(f"{name} must be the path of a PEM file")
+
+    files = CredentialFiles.of(ca, cert, key, _variable("TOKEN_FILE") if token is None else None)
+    # This precedes the reads, so that a change during them is noticed later.
+    stamps = files.stamps()
+    if token is None:
+        token = _read_token(files.token) if files.token else _variable("TOKEN")
 
     return Settings(
         endpoints=nodes or [Endpoint("localhost", 8443)],
         ca=ca,
         tls=_tls_context(ca, cert, key),
-        token=None if token is None else as_header(token, "token"),
+        token=None if token is None else _as_token(token),
         timeout=as_seconds(_timeout_from_variable() if timeout is None else timeout, "timeout"),
+        files=files,
+        stamps=stamps,
     )
 
 
@@ -124,12 +165,13 @@ def _parse_endpoint(text: object) -> Endpoint:
     return Endpoint(host, port)
 
 
-def _token_from_variables() -> str | None:
-    file = _variable("TOKEN_FILE")
-    if file is None:
-        return _variable("TOKEN")
+def _as_token(token: object) -> str:
+    return as_header(token.strip() if isinstance(token, str) else token, "token")
+
+
+def _read_token(file: Path) -> str:
     try:
-        return Path(file).read_text(encoding="utf-8-sig")
+        return file.read_text(encoding="utf-8-sig")
     except (OSError, UnicodeError) as error:
         raise ValueError(f"cannot read RDBCTL_TOKEN_FILE: {error}") from None
 
@@ -146,9 +188,6 @@ def _timeout_from_variable() -> float:
 
 
 def _tls_context(ca: File | None, cert: File | None, key: File | None) -> ssl.SSLContext:
-    for name, file in (("ca", ca), ("cert", cert), ("key", key)):
-        if not isinstance(file, str | os.PathLike | None) or "-----BEGIN" in str(file):
-            raise TypeError(f"{name} must be the path of a PEM file")
     if key is not None and cert is None:
         raise ValueError("key needs its certificate in cert")
 

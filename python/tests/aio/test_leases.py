@@ -76,6 +76,60 @@ async def test_a_lock_has_one_holder_at_a_time(shop):
     assert steps == sorted(steps) and len(set(steps)) == 8
 
 
+async def test_one_lock_object_serves_many_blocks_at_once(shop, cluster):
+    shared = shop.lock("a", ttl=LONG)
+    steps = []
+
+    async def contend():
+        for _ in range(2):
+            async with shared as lock:
+                steps.append(lock.token)
+                await shop.transact(lambda tx: tx.increment("n"), fence=lock)
+                steps.append(lock.token)
+
+    await together(*[contend] * 4)
+
+    assert steps == sorted(steps) and len(set(steps)) == 8
+    assert leases(cluster, shop.name) == []
+
+
+async def test_each_block_of_a_shared_object_ends_its_own_lease(shop):
+    shared = shop.lease(ttl=LONG)
+    held = []
+
+    async def first():
+        async with shared as lease:
+            held.append(lease)
+            await until(lambda: len(held) == 2)
+        held.append(None)
+
+    async def second():
+        await until(lambda: held)
+        async with shared as lease:
+            held.append(lease)
+            await until(lambda: len(held) == 3)
+            assert held[0].lost and not lease.lost
+
+    await together(first, second)
+
+
+async def test_campaigns_and_takes_can_be_entered_again(shop):
+    await shop.queue("mail").put("a")
+    for block in [shop.election("e").campaign("", ttl=LONG), shop.queue("mail").take(ttl=LONG)]:
+        async with block as first:
+            pass
+        async with block as second:
+            assert second.token > first.token
+
+
+async def test_a_lock_object_decorates_a_function(shop):
+    @shop.lock("a", ttl=LONG)
+    async def holders():
+        return await shop.count("a/")
+
+    assert [await holders(), await holders(), await shop.count("a/")] == [1, 1, 0]
+
+
 @pytest.mark.parametrize("wait", [0, 0.6])
 async def test_a_lock_is_not_reentrant_and_a_waiter_withdraws(shop, wait):
     async with shop.lock("a", ttl=LONG, wait=0):

@@ -55,6 +55,22 @@ async def test_lost_history_resets_a_watch_unless_it_was_given_a_cursor(shop, cl
                 await anext(watch)
 
 
+async def test_the_cursor_of_a_quiet_watch_outlasts_a_compaction(shop, cluster):
+    await shop.put("a", "1")
+    async with shop.watch("a") as watch:
+        assert watch.cursor is None
+        assert (await anext(watch)).cursor == watch.cursor
+
+        revision = await shop.put("other", "")
+        while int(watch.cursor) < revision:
+            assert await watch.poll(0.1) is None
+    cluster.json("POST", f"/v1/collections/{shop.name}/compact", {"revision": revision})
+
+    await shop.put("a", "2")
+    async with shop.watch("a", cursor=watch.cursor) as watch:
+        assert summary(await anext(watch)) == (False, [("a", b"2")])
+
+
 async def test_a_watch_resumes_after_errors_and_silence(relayed, relay, suspend):
     version = await relayed.put("a", "1")
     await relayed.put("a", "2")

@@ -32,6 +32,8 @@ __all__ = [
     "Event",
     "Returned",
     "Transport",
+    "block_until",
+    "current_owner",
     "resolve",
     "shield",
     "sleep",
@@ -41,6 +43,9 @@ __all__ = [
 
 T = TypeVar("T")
 Returned: TypeAlias = Annotated[T, "what a function of the application returns"]
+
+# A connection keeps the certificate with which it was opened.
+PoolKey: TypeAlias = tuple[Address, Lane, ssl.SSLContext]
 
 CHUNK_BYTES = 1 << 16
 
@@ -64,6 +69,14 @@ def spawn(work: Callable[[], None]) -> None:
 def shield(work: Callable[[], T]) -> T:
     """Runs a cleanup. Only Ctrl-C can interrupt it."""
     return work()
+
+
+def current_owner() -> object:
+    return threading.get_ident()
+
+
+def block_until(event: Event, timeout: float) -> None:
+    event.wait(timeout)
 
 
 def wait_for(future: Future[T], timeout: float) -> T:
@@ -119,9 +132,8 @@ class Transport:
     urllib3's own pools do not say whether a failed request was sent.
     """
 
-    def __init__(self, tls: ssl.SSLContext) -> None:
-        self._tls = tls
-        self._idle: dict[tuple[Address, Lane], deque[HTTPSConnection]] = defaultdict(deque)
+    def __init__(self) -> None:
+        self._idle: dict[PoolKey, deque[HTTPSConnection]] = defaultdict(deque)
         self._watchers: WeakValueDictionary[str, threading.Semaphore] = WeakValueDictionary()
         self._is_closed = False
 
@@ -148,7 +160,7 @@ class Transport:
         with self._exchange(attempt) as (connection, tls_socket, response):
             whole = _read_whole(tls_socket, response, attempt)
 
-        idle = self._idle[attempt.address, attempt.request.lane]
+        idle = self._idle_for(attempt)
         if self._is_closed or len(idle) >= IDLE_CONNECTIONS_MAX:
             connection.close()
         else:
@@ -170,15 +182,17 @@ class Transport:
         self._is_closed = True
         self.drop_idle_connections()
 
+    def _idle_for(self, attempt: Attempt) -> deque[HTTPSConnection]:
+        return self._idle[attempt.address, attempt.request.lane, attempt.settings.tls]
+
     @contextmanager
     def _exchange(
         self, attempt: Attempt
     ) -> Iterator[tuple[HTTPSConnection, socket.socket, HTTPResponse]]:
         """Sends the request. After any exception, the connection may still get its response."""
         endpoint, ip = attempt.address
-        idle = self._idle[attempt.address, attempt.request.lane]
-        connection = _take_usable(idle) or HTTPSConnection(
-            str(ip), endpoint.port, server_hostname=endpoint.host, ssl_context=self._tls
+        connection = _take_usable(self._idle_for(attempt)) or HTTPSConnection(
+            str(ip), endpoint.port, server_hostname=endpoint.host, ssl_context=attempt.settings.tls
         )
         was_sent = False
         try:

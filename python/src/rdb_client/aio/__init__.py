@@ -19,6 +19,7 @@ from ._election import Election
 from ._job import Job
 from ._lease import Lease
 from ._lock import Lock
+from ._mirror import Mirror
 from ._queue import Queue
 from ._transaction import Transaction
 from ._watch import Watch
@@ -39,6 +40,7 @@ __all__ = [
     "Lease",
     "LeaseLost",
     "Lock",
+    "Mirror",
     "OutcomeUnknown",
     "Queue",
     "Rejected",

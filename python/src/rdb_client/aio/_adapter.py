@@ -3,7 +3,6 @@
 import asyncio
 import inspect
 import os
-import ssl
 from asyncio import sleep
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
@@ -29,6 +28,8 @@ __all__ = [
     "Event",
     "Returned",
     "Transport",
+    "block_until",
+    "current_owner",
     "resolve",
     "shield",
     "sleep",
@@ -75,6 +76,14 @@ def spawn(work: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
 async def shield(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Runs a cleanup, which continues if its caller is cancelled."""
     return await asyncio.shield(spawn(work))
+
+
+def current_owner() -> object:
+    return asyncio.current_task()
+
+
+def block_until(event: "Event", timeout: float) -> None:
+    """Does not wait, because that would stop the loop."""
 
 
 async def wait_for(future: Future[T], timeout: float) -> T:
@@ -158,8 +167,7 @@ class Upload(aiohttp.Payload):
 class Transport:
     """The connections of one client in one process."""
 
-    def __init__(self, tls: ssl.SSLContext) -> None:
-        self._tls = tls
+    def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._pools: dict[Lane, aiohttp.ClientSession] = {}
         # The attempts and streams of each open pool, including those that have been replaced.
@@ -254,7 +262,7 @@ class Transport:
                     data=Upload(body, progress) if body and len(body) > PIECE_BYTES else body,
                     headers=attempt.headers,
                     allow_redirects=False,
-                    ssl=self._tls,
+                    ssl=attempt.settings.tls,
                     server_hostname=endpoint.host,
                     middlewares=[send_once],
                     trace_request_ctx=progress,

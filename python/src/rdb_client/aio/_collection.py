@@ -10,9 +10,11 @@ from .._errors import Rejected
 from .._keys import KeyRange, entry_key, entry_number
 from .._rows import Json, Row, decode_row
 from . import _lease, _lock, _single_write, _transaction
+from ._block import Block
 from ._election import Election
 from ._lease import Lease, lifetime
 from ._lock import Lock
+from ._mirror import Mirror
 from ._queue import Queue
 from ._routes import Routes
 from ._transaction import Transaction
@@ -200,9 +202,18 @@ class Collection:
         """Yields the current rows and then their changes, or only the changes after `cursor`."""
         return Watch(self._routes, KeyRange.of(prefix), cursor)
 
+    async def mirror(self, prefix: Data = "", *, max_age: float | None = None) -> Mirror:
+        """Loads the values of a prefix, and keeps them current in the background.
+
+        During an outage, reads return the last values, or raise `Unavailable` after `max_age`.
+        """
+        mirror = Mirror(self._routes, KeyRange.of(prefix), max_age)
+        await mirror._load()
+        return mirror
+
     def lease(self, ttl: float = 10) -> AbstractAsyncContextManager[Lease]:
         """Grants a lease, renews it in the background, and revokes it after the block."""
-        return _lease.hold(self._routes, ttl)
+        return Block(lambda: _lease.hold(self._routes, ttl))
 
     def lock(
         self, name: Data, *, ttl: float = 10, wait: float | None = None
@@ -211,7 +222,8 @@ class Collection:
 
         Raises `WaitTimeout` after `wait`, and `LeaseLost` after a block that has lost the lock.
         """
-        return _lock.hold(self._routes, as_key(name, "name"), b"", ttl, wait)
+        key = as_key(name, "name")
+        return Block(lambda: _lock.hold(self._routes, key, b"", ttl, wait))
 
     def election(self, name: Data) -> Election:
         """Returns the handle of an election."""

@@ -10,6 +10,7 @@ from .._rows import Json, Leader, decode
 from .._waiting import Wait
 from . import _lock
 from ._adapter import sleep
+from ._block import Block
 from ._lock import Lock
 from ._routes import Routes
 from ._stream import Stream
@@ -27,7 +28,8 @@ class Election:
         self, value: Data, *, ttl: float = 10, wait: float | None = None
     ) -> AbstractAsyncContextManager[Lock]:
         """Waits to become the leader, and leads during the block, as with `Collection.lock`."""
-        return _lock.hold(self._routes, self._name, as_bytes(value, "value"), ttl, wait)
+        encoded = as_bytes(value, "value")
+        return Block(lambda: _lock.hold(self._routes, self._name, encoded, ttl, wait))
 
     async def leader(self) -> Leader | None:
         """Returns the current leader, if there is one."""

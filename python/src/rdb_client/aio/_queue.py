@@ -8,7 +8,7 @@ wait elsewhere, as `_delays` describes.
 import math
 import time
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, NamedTuple
 
 from .. import _writes
@@ -22,6 +22,7 @@ from .._rows import Batch, Json, decode, decode_row, encode
 from .._waiting import INTERRUPTIONS, Wait
 from . import _lease, _single_write
 from ._adapter import sleep
+from ._block import Block
 from ._job import Job, JobKeys
 from ._lease import CLOCK_CHECK_SECONDS, Lease
 from ._routes import Routes
@@ -77,15 +78,20 @@ class Queue:
         result = await _single_write.run(self._routes, push, idempotency_key)
         return str(int(result["value"])).zfill(ENTRY_DIGITS) if "value" in result else None
 
-    @asynccontextmanager
-    async def take(
+    def take(
         self, *, ttl: float = 30, wait: float | None = None, time_limit: float | None = None
-    ) -> AsyncIterator[Job]:
+    ) -> AbstractAsyncContextManager[Job]:
         """Waits for a job, and keeps it claimed during the block, for at most `time_limit`.
 
         The job is delivered again unless the block completes it: at once, or after `ttl` if this
         process dies. Raises `WaitTimeout` after `wait`.
         """
+        return Block(lambda: self._hold(ttl, wait, time_limit))
+
+    @asynccontextmanager
+    async def _hold(
+        self, ttl: float, wait: float | None, time_limit: float | None
+    ) -> AsyncIterator[Job]:
         ttl = _lease.as_ttl(ttl)
         seconds = math.inf if time_limit is None else as_seconds(time_limit, "time_limit")
         deadline = Wait(wait, f"a job in {as_text(self._name)!r}")

@@ -48,7 +48,7 @@ class Session:
     def resources(self) -> Resources:
         pid = os.getpid()
         if pid not in self._resources_by_pid:
-            resources = Resources(Transport(self.settings.tls), Addresses(self.settings.endpoints))
+            resources = Resources(Transport(), Addresses(self.settings.endpoints))
             # Of two threads, only the first adds its entry.
             self._resources_by_pid.setdefault(pid, resources)
         return self._resources_by_pid[pid]
@@ -81,6 +81,8 @@ class Session:
                     self._record_cancellation(attempt, started_at)
                     raise
 
+            if failure.rejects_credentials and retries.switch_to(self.reload_credentials()):
+                continue
             if failure.is_temporary:
                 self.avoid(attempt.address, failure.code)
             await sleep(retries.pause_after(attempt.address, failure, addresses.all()))
@@ -96,6 +98,15 @@ class Session:
         # A firewall that has forgotten this connection has probably forgotten the others too.
         if code == "no_response":
             resources.transport.drop_idle_connections()
+
+    def reload_credentials(self) -> Settings:
+        """Returns the settings, which are a new object if a token or certificate has changed."""
+        before = self.settings
+        after = before.reloaded()
+        if after is not before:
+            self.settings = after
+            self.resources.transport.drop_idle_connections()
+        return after
 
     async def close(self) -> None:
         # This comes first, or a waiter would get the lock that a revocation frees, or a new lease.

@@ -2,7 +2,6 @@
 
 from collections import deque
 
-from .._addresses import Address
 from .._clock import Deadline
 from .._errors import Unavailable, rejection
 from .._http import Attempt, AttemptFailed, Request, parse_object
@@ -15,9 +14,10 @@ SILENCE_SECONDS_MAX = 15.0
 
 
 class Stream:
-    def __init__(self, session: Session, address: Address, body: Body) -> None:
+    def __init__(self, session: Session, attempt: Attempt, body: Body) -> None:
         self._session = session
-        self._address = address
+        self._address = attempt.address
+        self._settings = attempt.settings
         self._body = body
         self._lines: deque[bytearray] = deque()
         self._partial_line = bytearray()
@@ -27,7 +27,7 @@ class Stream:
     @classmethod
     async def open(cls, session: Session, target: str) -> "Stream":
         async def open_once(attempt: Attempt) -> "Stream":
-            return cls(session, attempt.address, await session.resources.transport.open(attempt))
+            return cls(session, attempt, await session.resources.transport.open(attempt))
 
         return await session.retry(Request("GET", target, lane="waits"), open_once)
 
@@ -49,6 +49,8 @@ class Stream:
         failure = AttemptFailed.from_problem(message["error"])
         if failure.is_temporary:
             raise self._broken(failure.code, failure.message)
+        if failure.rejects_credentials and self._session.reload_credentials() is not self._settings:
+            raise Unavailable(failure.code, f"{failure.message}; the client has new credentials")
         raise rejection(failure.status, failure.code, failure.message)
 
     def close(self) -> None:

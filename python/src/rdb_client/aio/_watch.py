@@ -1,8 +1,9 @@
 """Watches that begin with the current rows, and resume after failures."""
 
+import math
 from typing import Self
 
-from .._clock import Deadline
+from .._clock import Deadline, now
 from .._errors import Compacted, Rejected, Unavailable
 from .._http import target
 from .._keys import KeyRange
@@ -33,6 +34,12 @@ class Watch:
         self._first_batch: Batch | None = None
         # A list of a hashed collection may be newer than the first events.
         self._listed_versions: dict[str, int] = {}
+        self._confirmed_at = -math.inf
+
+    @property
+    def cursor(self) -> str | None:
+        """Where a new watch can continue. Unlike that of a batch, it advances without changes."""
+        return None if self._first_batch else self._cursor
 
     async def __aenter__(self) -> Self:
         if self._cursor is None:
@@ -95,18 +102,22 @@ class Watch:
         while message := await self._stream.receive(deadline):
             deadline.record_contact()
             self._cursor = message["cursor"]
+            if "stalled" not in message:
+                self._confirmed_at = now()
             if events := self._new_events(message):
                 return Batch(reset=False, events=events, cursor=self._cursor)
         return None
 
     async def _reset(self) -> Batch | None:
         """Reads all rows. Returns `None` if the collection is still missing."""
+        started_at = now()
         probe = await self._routes.list_page(self._keys, limit=1, keys_only="true")
         # A hashed collection has no revision, so its cursor must precede its list.
         cursor = probe.get("revision") or await self._current_cursor()
         if cursor is None:
             was_missing = self._is_missing
             self._is_missing = True
+            self._confirmed_at = started_at
             return None if was_missing else Batch(reset=True, events=[], cursor=None)
 
         rows = []
@@ -116,6 +127,7 @@ class Watch:
             revision = page.get("revision")
 
         self._is_missing = False
+        self._confirmed_at = started_at
         self._cursor = str(revision or cursor)
         self._listed_versions = {} if revision else {row.key: row.version for row in rows}
         events = [Event("put", row.key, row) for row in rows]

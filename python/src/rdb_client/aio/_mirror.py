@@ -1,0 +1,137 @@
+"""A local copy of a prefix, which a watch keeps current."""
+
+import math
+import os
+from collections.abc import ItemsView, Iterator, Mapping, ValuesView
+from types import MappingProxyType
+
+from .._arguments import as_seconds
+from .._clock import backoff, now
+from .._errors import Error, Rejected, Unavailable
+from .._keys import KeyRange
+from .._waiting import log
+from ._adapter import Event, block_until, sleep, spawn
+from ._routes import Routes
+from ._stream import SILENCE_SECONDS_MAX
+from ._watch import Watch
+
+# How soon the background work notices that the mirror is closed.
+POLL_SECONDS = 1.0
+
+# A rejection usually lasts until someone changes a token or a role.
+RETRY_PAUSE_MAX = 5.0
+
+
+class Mirror(Mapping[str, bytes]):
+    """The values of a prefix by their keys. A read sends no request."""
+
+    def __init__(self, routes: Routes, keys: KeyRange, max_age: float | None) -> None:
+        self._routes = routes
+        self._keys = keys
+        self._max_age = math.inf if max_age is None else as_seconds(max_age, "max_age")
+        # Each batch replaces the dictionary, so that a reader never sees half of a transaction.
+        self._values: dict[str, bytes] = {}
+        self._confirmed_at = -math.inf
+        self._is_closed = False
+        # A fork does not copy the background work, so each process starts its own.
+        self._ready_by_pid: dict[int, Event] = {}
+        self._stopped_in_pid: int | None = None
+
+    def __repr__(self) -> str:
+        return f"<Mirror of {len(self._values)} rows in {self._routes.collection!r}>"
+
+    def __getitem__(self, key: str) -> bytes:
+        return self.snapshot()[key]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.snapshot())
+
+    def __len__(self) -> int:
+        return len(self.snapshot())
+
+    def items(self) -> ItemsView[str, bytes]:
+        return self.snapshot().items()
+
+    def values(self) -> ValuesView[bytes]:
+        return self.snapshot().values()
+
+    @property
+    def age(self) -> float:
+        """The seconds since a node last confirmed the values, which it does every five seconds."""
+        if not self._has_ended():
+            block_until(self._follow_in_this_process(), self._routes.session.settings.timeout)
+        return now() - self._confirmed_at
+
+    def snapshot(self) -> Mapping[str, bytes]:
+        """Returns the current values, which later changes leave alone."""
+        if self._has_ended():
+            raise Rejected("closed", "the mirror is closed, or its client or event loop is")
+        if (age := self.age) > self._max_age:
+            raise Unavailable("stale", f"the mirror was last confirmed {age:.0f} s ago")
+        return MappingProxyType(self._values)
+
+    def close(self) -> None:
+        """Ends its watch. Closing the client does so too."""
+        self._is_closed = True
+
+    def _has_ended(self) -> bool:
+        has_stopped = self._stopped_in_pid == os.getpid()
+        return self._is_closed or self._routes.session.is_closed or has_stopped
+
+    async def _load(self) -> None:
+        async with Watch(self._routes, self._keys, None) as watch:
+            await self._update(watch)
+        self._follow_in_this_process().set()
+
+    def _follow_in_this_process(self) -> Event:
+        """Returns an event that is set once this process has tried to load the rows."""
+        pid = os.getpid()
+        if pid not in self._ready_by_pid:
+            ready = Event()
+            # Of two threads, only the first adds its entry.
+            if self._ready_by_pid.setdefault(pid, ready) is ready:
+                try:
+                    spawn(lambda: self._follow(ready))
+                except BaseException:
+                    del self._ready_by_pid[pid]
+                    raise
+        return self._ready_by_pid[pid]
+
+    async def _follow(self, ready: Event) -> None:
+        failures = 0
+        try:
+            while not self._has_ended():
+                try:
+                    await self._watch(ready)
+                except Error as error:
+                    ready.set()
+                    if not self._has_ended():
+                        log.warning("cannot update %r: %s", self, error)
+                        failures += 1
+                        await sleep(backoff(failures, RETRY_PAUSE_MAX))
+        finally:
+            self._stopped_in_pid = os.getpid()
+            ready.set()
+
+    async def _watch(self, ready: Event) -> None:
+        was_old = False
+        async with Watch(self._routes, self._keys, None) as watch:
+            while not self._has_ended():
+                await self._update(watch)
+                ready.set()
+
+                is_old = self.age > SILENCE_SECONDS_MAX
+                if is_old and not was_old:
+                    log.warning("%r keeps its last values, because no node confirms them", self)
+                was_old = is_old
+
+    async def _update(self, watch: Watch) -> None:
+        if batch := await watch.poll(POLL_SECONDS):
+            values = {} if batch.reset else dict(self._values)
+            for event in batch.events:
+                if event.row:
+                    values[event.key] = event.row.value
+                else:
+                    values.pop(event.key, None)
+            self._values = values
+        self._confirmed_at = watch._confirmed_at
