@@ -227,6 +227,14 @@ async def test_a_blocked_loop_loses_its_leases(shop):
         assert lease.lost
 
 
+async def test_a_stream_whose_connection_was_closed_locally_has_ended(shop):
+    async with shop.watch(cursor=await shop.put("a", "1")) as watch:
+        assert await watch.poll(0.1) is None
+        # A stream can open just as its client closes the pools.
+        await shop._routes.session.resources.transport.close()
+        assert await watch.poll(0.1) is None
+
+
 async def test_a_client_belongs_to_one_loop(shop):
     await shop.get("a")
     with pytest.raises(RuntimeError, match="another event loop"):

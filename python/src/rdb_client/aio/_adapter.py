@@ -120,7 +120,7 @@ class Body:
         limit = asyncio.timeout(timeout)
         try:
             async with limit:
-                return await self._response.content.readany()
+                return await _read_chunk(self._response)
         except (aiohttp.ClientError, OSError):
             return None if limit.expired() else b""
 
@@ -322,11 +322,19 @@ async def _record_connection(pool: object, trace: SimpleNamespace, event: object
     trace.trace_request_ctx.record()
 
 
+async def _read_chunk(response: aiohttp.ClientResponse) -> bytes:
+    try:
+        return await response.content.readany()
+    except RuntimeError as error:
+        # This is how aiohttp reports that the connection's pool has been closed.
+        raise ConnectionAbortedError(str(error)) from error
+
+
 async def _read_whole(response: aiohttp.ClientResponse, progress: Progress) -> Response:
     chunks = []
     async with response:
         progress.record()
-        async for chunk in response.content.iter_any():
+        while chunk := await _read_chunk(response):
             chunks.append(chunk)
             progress.record()
     return Response(response.status, response.headers, b"".join(chunks))
