@@ -1,7 +1,10 @@
 """Reads and writes of single rows, and scans."""
 
+import sys
+
 import pytest
 
+from ..relay import forward, reject
 from ._adapter import rdb, together
 from .support import LONG, contents, fails
 
@@ -131,3 +134,44 @@ async def test_a_wrong_argument_is_named_before_anything_is_sent(relayed, relay)
         with pytest.raises(kind, match=text):
             await call()
     assert relay.requests == []
+
+
+async def test_a_prefix_is_deleted_in_steps(either, monkeypatch):
+    monkeypatch.setattr(sys.modules[type(either).__module__]._deletion, "STEP_ROWS", 2)
+    for key in ["a", "b/", "b/1", "b/2", b"b/\xff", "b/4", "b0"]:
+        await either.put(key, "")
+
+    assert await either.delete_prefix("b/") == 5
+    assert await either.delete_prefix("b/") == 0
+    assert [row.key async for row in either.scan()] == ["a", "b0"]
+    with pytest.raises(ValueError, match="prefix must not be empty"):
+        await either.delete_prefix("")
+
+
+async def test_a_deletion_takes_smaller_steps_for_large_rows(relayed, relay):
+    await relayed.push("a", *"1234")
+    relay.plan('"delete"', reject(413, "too_large"))
+
+    assert await relayed.delete_prefix("a/") == 4
+    assert len(relay.seen('"delete"')) == 3
+
+
+async def test_an_interrupted_deletion_does_not_claim_to_have_had_no_effect(relayed, relay):
+    await relayed.push("a", *[""] * 1000)
+    forbidden = reject(403, "forbidden")
+    relay.plan('"delete"', forbidden, forward, forbidden)
+
+    with fails(rdb.AuthError, "forbidden"):
+        await relayed.delete_prefix("a")
+    with fails(rdb.OutcomeUnknown, "forbidden", "1000 rows"):
+        await relayed.delete_prefix("a")
+    assert await relayed.delete_prefix("a") == 1
+
+
+async def test_collections_are_listed_with_their_layouts(db, name):
+    assert await db.collection(name).delete_prefix("a") == 0
+    assert name not in await db.list_collections()
+
+    for layout in ["ordered", "hashed"]:
+        await db.create_collection(f"{name}-{layout}", layout)
+        assert (await db.list_collections())[f"{name}-{layout}"] == layout

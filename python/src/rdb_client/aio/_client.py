@@ -54,6 +54,11 @@ class Client:
         await self._session.send(Request("PUT", route, json_body({"layout": layout}), writes=True))
         return collection
 
+    async def list_collections(self) -> dict[str, Literal["ordered", "hashed"]]:
+        """Returns the layout of each collection by its name."""
+        response = await self._session.send(Request("GET", target("collections")))
+        return {entry["name"]: entry["layout"] for entry in response.json()["collections"]}
+
     async def drop_collection(self, name: str) -> None:
         """Deletes a collection with all its rows, if it exists."""
         name = self.collection(name).name

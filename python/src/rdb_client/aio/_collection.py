@@ -9,7 +9,7 @@ from .._arguments import Data, as_integer, as_key, as_keys, as_limit, as_text
 from .._errors import Rejected
 from .._keys import KeyRange, entry_key, entry_number
 from .._rows import Json, Row, decode_row
-from . import _lease, _lock, _single_write, _transaction
+from . import _deletion, _lease, _lock, _single_write, _transaction
 from ._block import Block
 from ._election import Election
 from ._lease import Lease, lifetime
@@ -134,6 +134,13 @@ class Collection:
         """Deletes the row, and returns whether it existed."""
         result = await self._write(_writes.delete(key), idempotency_key, if_version)
         return bool(result["deleted"])
+
+    async def delete_prefix(self, prefix: Data) -> int:
+        """Deletes the rows with this prefix, and returns their number.
+
+        It is not atomic, so rows that are written meanwhile may stay.
+        """
+        return await _deletion.Deletion(self._routes).run(KeyRange.of(as_key(prefix, "prefix")))
 
     async def increment(
         self,
