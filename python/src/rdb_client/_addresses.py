@@ -46,7 +46,7 @@ class Name:
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
         self.addresses = [Address(endpoint, None)]
-        self._lookup: Future[OSError | None] | None = None
+        self._lookup: Future[Exception | None] | None = None
         self._looked_up_at = -math.inf
         # Threads must not start several lookups at once.
         self._lock = threading.Lock()
@@ -61,7 +61,7 @@ class Name:
         if now() - self._looked_up_at > age_max:
             self.look_up()
 
-    def look_up(self) -> Future[OSError | None]:
+    def look_up(self) -> Future[Exception | None]:
         """Returns the running lookup, or starts one. Its result is the error, if it fails."""
         with self._lock:
             if self._lookup and not self._lookup.done():
@@ -80,10 +80,10 @@ class Name:
                 self._run(lookup)
             return lookup
 
-    def _run(self, lookup: Future[OSError | None]) -> None:
+    def _run(self, lookup: Future[Exception | None]) -> None:
         try:
             found = [Address(self._endpoint, ip) for ip in _resolve(self._endpoint)]
-        except OSError as error:
+        except Exception as error:
             lookup.set_result(error)
             return
 

@@ -116,6 +116,7 @@ async def test_a_hung_lookup_keeps_the_deadline(cluster, ca, dns):
     async with rdb.connect(cluster.url(), ca=ca, timeout=1) as db:
         with fails(rdb.Unavailable, "unreachable", "cannot resolve"):
             await db.collection("c").put("a", "")
+    await until(lambda: dns.lookups)
     assert dns.lookups == 1
 
 

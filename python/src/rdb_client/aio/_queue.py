@@ -211,10 +211,8 @@ class Queue:
             async with Watch(self._routes, keys, page.revision) as watch:
                 while not deadline.has_passed and (until_due := next_due - time.time()) > 0:
                     # The wall clock may jump while a job is delayed.
-                    pause = (
-                        until_due if until_due == math.inf else min(until_due, CLOCK_CHECK_SECONDS)
-                    )
-                    if batch := await watch.poll(min(pause, deadline.remaining)):
+                    longest = math.inf if next_due == math.inf else CLOCK_CHECK_SECONDS
+                    if batch := await watch.poll(min(until_due, longest, deadline.remaining)):
                         if self._frees_job(batch):
                             return
                         next_due = min(next_due, self._first_due_time(batch))
