@@ -52,10 +52,15 @@ async def test_a_mirror_reports_its_age_and_outlasts_rejections(relayed, relay, 
     await until(lambda: config["a"] == b"2" and bounded.age < LONG and bounded["a"] == b"2")
 
 
+async def test_a_new_mirror_has_no_handshake_left_for_a_fork_to_interrupt(relayed, relay):
+    await relayed.put("a", "1")
+    await relayed.mirror()
+    assert relay.seen("/watch/")
+
+
 async def test_a_quiet_mirror_stays_young(relayed, relay, suspend):
     await relayed.put("a", "1")
     config = await relayed.mirror()
-    await until(lambda: relay.seen("/watch/"))
     suspend(LONG)
     await until(lambda: config.age < LONG)
 

@@ -80,11 +80,18 @@ class Mirror(Mapping[str, bytes]):
 
     async def _load(self) -> None:
         async with Watch(self._routes, self._keys, None) as watch:
-            await self._update(watch)
-        self._follow_in_this_process().set()
+            await self._update(watch, wait=0)
+
+        # Servers fork right after they have loaded their application. A child that is forked during
+        # another thread's TLS handshake can deadlock in OpenSSL, so the watch connects first.
+        try:
+            await self._follow_in_this_process().wait(self._routes.session.settings.timeout)
+        except BaseException:
+            self.close()
+            raise
 
     def _follow_in_this_process(self) -> Event:
-        """Returns an event that is set once this process has tried to load the rows."""
+        """Returns an event that is set once this process has tried to start its watch."""
         pid = os.getpid()
         if pid not in self._ready_by_pid:
             ready = Event()
@@ -116,17 +123,20 @@ class Mirror(Mapping[str, bytes]):
     async def _watch(self, ready: Event) -> None:
         was_old = False
         async with Watch(self._routes, self._keys, None) as watch:
-            while not self._has_ended():
-                await self._update(watch)
-                ready.set()
+            # The first update has the rows, and the second opens the stream.
+            await self._update(watch, wait=0)
+            await self._update(watch, wait=0)
+            ready.set()
 
+            while not self._has_ended():
+                await self._update(watch, POLL_SECONDS)
                 is_old = self.age > SILENCE_SECONDS_MAX
                 if is_old and not was_old:
                     log.warning("%r keeps its last values, because no node confirms them", self)
                 was_old = is_old
 
-    async def _update(self, watch: Watch) -> None:
-        if batch := await watch.poll(POLL_SECONDS):
+    async def _update(self, watch: Watch, wait: float) -> None:
+        if batch := await watch.poll(wait):
             values = {} if batch.reset else dict(self._values)
             for event in batch.events:
                 if event.row:
