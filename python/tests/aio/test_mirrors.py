@@ -1,6 +1,7 @@
 """Mirrors."""
 
 import multiprocessing
+import os
 
 import pytest
 
@@ -96,3 +97,18 @@ async def test_a_mirror_continues_in_a_forked_child(db, shop):
 
     assert process.exitcode == 0
     await until(lambda: config["a"] == b"3")
+
+
+async def test_a_mirror_has_one_watch_in_a_child_that_inherits_its_thread(db, shop, monkeypatch):
+    await shop.put("a", "1")
+    config = await shop.mirror()
+
+    # Under gevent, a fork changes the pid, but ends no thread.
+    with monkeypatch.context() as child:
+        child.setattr(os, "getpid", lambda: 0)
+        for value in [b"2", b"3", b"4"]:
+            await shop.put("a", value)
+            await until(lambda value=value: config["a"] == value)
+
+        await until(lambda: len(db._session.resources.streams) == 1)
+        await db.close()
