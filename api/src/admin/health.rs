@@ -10,6 +10,7 @@ mod auth;
 mod certificates;
 mod diagnostics;
 mod divergence;
+mod endpoints;
 mod placement;
 mod plaintext;
 mod problem;
@@ -23,11 +24,12 @@ mod zones;
 
 use serde::Serialize;
 
+pub use endpoints::{Endpoint, EndpointResponse};
 pub use problem::{
     ADD_A_GROUP, ClusterProblem, LAG_ENTRIES_MAX, RECENT_ELECTIONS_MAX, SEE_MOVES,
     UNAPPLIED_ENTRIES_MAX, backup_problems, problems,
 };
-pub use report::{Endpoint, EndpointResponse, GroupHealth, NodeHealth, ReplicaHealth, Report};
+pub use report::{GroupHealth, NodeHealth, ReplicaHealth, Report};
 pub use zones::{ZoneHealth, zone_risk};
 
 use crate::cluster::{GroupState, WarningCode};

@@ -1,7 +1,8 @@
 //! Reports replicas that differ, writes that may be lost, and when each group was last found equal.
 
+use super::endpoints::EndpointResponse;
 use super::problem::ClusterProblem;
-use super::report::{EndpointResponse, Report};
+use super::report::Report;
 
 impl Report {
     /// Adds the results of the comparisons that the nodes of this cluster have made.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::auth::auth_warnings;
+use super::endpoints::{Endpoint, EndpointResponse, cluster_of_most, endpoint};
 use super::quorum::spare_voters;
 use super::zones::ZoneHealth;
 use crate::cluster::{
@@ -20,20 +21,9 @@ use crate::quota::QuotaUsage;
 use crate::schedule::Backups;
 use crate::stall::Stall;
 use crate::status::{
-    Diagnostics, ExpiringCertificate, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus,
-    SnapshotStatus, Status, StorageStatus,
+    ExpiringCertificate, GroupStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus,
+    Status, StorageStatus,
 };
-
-/// The result of asking one endpoint for its status.
-#[derive(Clone, Debug)]
-pub struct EndpointResponse {
-    /// How problems refer to the endpoint, usually by its URL.
-    pub endpoint: String,
-    /// The node's status, or the reason why there is none.
-    pub status: Result<Status, String>,
-    /// The node's diagnostics. They are empty without a status, and for an older release.
-    pub diagnostics: Diagnostics,
-}
 
 /// The state of the cluster, merged from the responses of all endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -112,21 +102,6 @@ pub struct Report {
     /// The nodes that have recently yielded a group, because its writes timed out.
     #[serde(skip)]
     pub resigned: BTreeSet<String>,
-}
-
-/// An endpoint that was queried.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Endpoint {
-    /// The endpoint's URL.
-    pub address: String,
-    /// The name of the node that responded.
-    pub node: Option<String>,
-    /// The id of that node's cluster.
-    pub cluster_id: String,
-    /// The error, if the endpoint returned no status.
-    pub silence: Option<String>,
-    /// Whether the node was removed from the cluster.
-    pub removed: bool,
 }
 
 /// A node of the cluster.
@@ -329,31 +304,6 @@ fn has_ended(overview: &Overview, node_id: u64) -> bool {
     let node = overview.nodes.iter().find(|node| node.node_id == node_id);
     overview.removed.iter().any(|removed| removed.node_id == node_id)
         || node.is_some_and(|node| overview.node(&node.name) != Some(node))
-}
-
-fn endpoint(seen: &EndpointResponse, is_gone: impl Fn(&Status) -> bool) -> Endpoint {
-    let address = seen.endpoint.clone();
-    match &seen.status {
-        Ok(status) => Endpoint {
-            address,
-            node: Some(status.node.clone()),
-            cluster_id: status.cluster_id.clone(),
-            silence: None,
-            removed: is_gone(status),
-        },
-        Err(why) => Endpoint { address, silence: Some(why.clone()), ..Endpoint::default() },
-    }
-}
-
-fn cluster_of_most(seen: &[EndpointResponse]) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for status in seen.iter().filter_map(|seen| seen.status.as_ref().ok()) {
-        if !status.cluster_id.is_empty() {
-            *counts.entry(&status.cluster_id).or_default() += 1;
-        }
-    }
-    let most = counts.into_iter().max_by_key(|(_, count)| *count);
-    most.map_or_else(String::new, |(id, _)| id.to_owned())
 }
 
 fn nodes(statuses: &[&Status], overview: &Overview) -> Vec<NodeHealth> {

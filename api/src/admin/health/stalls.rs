@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::Notice;
+use super::endpoints::EndpointResponse;
 use super::problem::ClusterProblem;
 use super::quorum::spare_voters;
-use super::report::{EndpointResponse, GroupHealth, Report};
+use super::report::{GroupHealth, Report};
 use crate::stall::{Stage, Stall};
 
 /// A log whose sync has waited this long acknowledges no write within the default request timeout.

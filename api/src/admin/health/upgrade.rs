@@ -1,8 +1,9 @@
 //! Reports an upgrade that can still be undone, and nodes that went back after it was finished.
 
 use super::Notice;
+use super::endpoints::EndpointResponse;
 use super::problem::ClusterProblem;
-use super::report::{EndpointResponse, Report};
+use super::report::Report;
 use crate::auth::audit::time_text;
 
 impl Report {

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+use super::endpoints::EndpointResponse;
 use super::quorum::reaches;
-use super::report::{EndpointResponse, GroupHealth, NodeHealth, Report};
+use super::report::{GroupHealth, NodeHealth, Report};
 use crate::cluster::{self, ClusterSettings, NodeState, Overview, Replica, Role};
 use crate::status::{Diagnostics, Status};
 use crate::{NodeId, majority};
