@@ -36,6 +36,9 @@ const DATA: u8 = 0;
 /// The largest write that fits into one packet.
 const PACKET_BYTES: usize = 1400;
 
+/// What each write costs a slow link, besides the data of its frames.
+const OVERHEAD_BYTES: usize = 60;
+
 /// The largest write on a slow link, which is one TLS record.
 const RECORD_BYTES: usize = 16 << 10;
 
@@ -133,8 +136,8 @@ impl Wire {
 
     /// A connection that node `from` made to node `to`; requests go out on it.
     pub fn dialled(&self, from: &str, to: &str, stream: TcpStream) -> Carried {
-        let frames = Frames { rest: PREFACE_BYTES, head: Vec::new() };
-        Carried { frames: Some(frames), ..self.accepted(from, to, stream) }
+        let frames = Frames { rest: PREFACE_BYTES, ..Frames::default() };
+        Carried { is_dialled: true, frames, ..self.accepted(from, to, stream) }
     }
 
     /// Wraps an accepted connection, which carries responses out.
@@ -143,7 +146,8 @@ impl Wire {
             wire: self.clone(),
             stream: Some(stream),
             ends: (from.to_owned(), to.to_owned()),
-            frames: None,
+            is_dialled: false,
+            frames: Frames::default(),
             is_stuck: false,
             sending: None,
         }
@@ -167,8 +171,8 @@ pub struct Carried {
     /// `None`: it was lost.
     stream: Option<TcpStream>,
     ends: Ends,
-    /// `None`: it came in here.
-    frames: Option<Frames>,
+    is_dialled: bool,
+    frames: Frames,
     /// Whether a write was dropped, so that no later one can arrive.
     is_stuck: bool,
     /// Ends when a slow link has carried the last write.
@@ -177,7 +181,7 @@ pub struct Carried {
 
 impl Carried {
     fn is_held(&self) -> bool {
-        self.frames.is_some() && self.wire.0.held.lock().contains(&self.ends)
+        self.is_dialled && self.wire.0.held.lock().contains(&self.ends)
     }
 
     /// Applies the link's fault to a write, and returns the part that the link takes now.
@@ -193,7 +197,9 @@ impl Carried {
             Some(LinkFault::SmallPacketsOnly) => self.is_stuck |= bytes.len() > PACKET_BYTES,
             Some(LinkFault::Slow(bytes_per_second)) => {
                 let record = bytes.get(..RECORD_BYTES).unwrap_or(bytes);
-                let takes = Duration::from_secs(record.len() as u64) / *bytes_per_second;
+                // Headers carry the real date, so their size would make a seed's runs differ.
+                let carried = OVERHEAD_BYTES + self.frames.clone().scan(record).data_bytes;
+                let takes = Duration::from_secs(carried as u64) / *bytes_per_second;
                 self.sending = Some(Box::pin(sleep(takes)));
                 return Poll::Ready(record);
             }
@@ -237,11 +243,8 @@ impl AsyncWrite for Carried {
         }
         let Some(stream) = &mut self.stream else { return Poll::Ready(Err(lost())) };
         let written = ready!(Pin::new(stream).poll_write(context, bytes))?;
-        let requests = match &mut self.frames {
-            Some(frames) => frames.requests(bytes.get(..written).unwrap_or_default()),
-            None => 0,
-        };
-        self.wire.count(written, requests);
+        let scanned = self.frames.scan(bytes.get(..written).unwrap_or_default());
+        self.wire.count(written, if self.is_dialled { scanned.messages } else { 0 });
         Poll::Ready(Ok(written))
     }
 
@@ -260,21 +263,32 @@ impl AsyncWrite for Carried {
     }
 }
 
-/// Cuts what a dialler writes into frames.
+/// Cuts what one end of a connection writes into frames.
+#[derive(Clone, Default)]
 struct Frames {
     /// What is left of the preface, or of a frame's content.
     rest: usize,
+    is_data: bool,
     /// What is there of the next frame's head.
     head: Vec<u8>,
 }
 
+/// The data frames in some bytes.
+#[derive(Default)]
+struct Scanned {
+    /// How many of them begin there.
+    messages: u64,
+    data_bytes: usize,
+}
+
 impl Frames {
-    /// Requests that begin in the next bytes.
-    fn requests(&mut self, mut bytes: &[u8]) -> u64 {
-        let mut requests = 0;
+    /// Reads the next bytes.
+    fn scan(&mut self, mut bytes: &[u8]) -> Scanned {
+        let mut scanned = Scanned::default();
         while !bytes.is_empty() {
             let passed = self.rest.min(bytes.len());
             self.rest -= passed;
+            scanned.data_bytes += if self.is_data { passed } else { 0 };
             bytes = bytes.get(passed..).unwrap_or_default();
             let taken = (HEAD_BYTES - self.head.len()).min(bytes.len());
             self.head.extend(bytes.iter().take(taken));
@@ -282,11 +296,12 @@ impl Frames {
             if let [high, middle, low, kind, _, _, _, _, _] = *self.head {
                 self.rest = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
                 self.head.clear();
+                self.is_data = kind == DATA;
                 // One without content only ends a call.
-                requests += u64::from(kind == DATA && self.rest > 0);
+                scanned.messages += u64::from(self.is_data && self.rest > 0);
             }
         }
-        requests
+        scanned
     }
 }
 
@@ -311,8 +326,8 @@ mod tests {
         ]
         .concat();
         for piece in 1..=bytes.len() {
-            let mut frames = Frames { rest: PREFACE_BYTES, head: Vec::new() };
-            let requests: u64 = bytes.chunks(piece).map(|chunk| frames.requests(chunk)).sum();
+            let mut frames = Frames { rest: PREFACE_BYTES, ..Frames::default() };
+            let requests: u64 = bytes.chunks(piece).map(|chunk| frames.scan(chunk).messages).sum();
             assert_eq!(requests, 2, "in pieces of {piece}");
         }
     }
