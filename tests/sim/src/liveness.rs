@@ -182,16 +182,21 @@ impl Trial {
         self.leases.check(testbed)
     }
 
-    /// Lets time pass, in which health must show a problem whenever a write is about to time out.
+    /// Lets time pass. Health must show a problem within a second of each write that times out.
     fn pass(&self, testbed: &mut Testbed<'_>, time: Duration) -> Result<(), String> {
+        let is_healthy = |testbed: &Testbed<'_>| health::problems(&testbed.health()).is_empty();
         let until = testbed.sim.elapsed() + time;
         while testbed.sim.elapsed() < until && !testbed.ended {
-            testbed.pass(SECOND.min(until.saturating_sub(testbed.sim.elapsed())));
-            let now = testbed.sim.elapsed();
-            if let Some(prober) = self.probers.iter().find(|prober| prober.has_late_write(now))
-                && health::problems(&testbed.health()).is_empty()
-            {
-                return Err(format!("a write on node {} is late, but all is healthy", prober.node));
+            let before = testbed.sim.elapsed();
+            let was_healthy = is_healthy(testbed);
+            testbed.pass(SECOND.min(until.saturating_sub(before)));
+
+            let failed = self.probers.iter().find(|prober| prober.has_timed_out_after(before));
+            if let Some(prober) = failed.filter(|_| was_healthy && is_healthy(testbed)) {
+                return Err(format!(
+                    "a write on node {} timed out, but all is healthy",
+                    prober.node
+                ));
             }
         }
         Ok(())

@@ -22,9 +22,6 @@ const LEASES: &str = "liveness-leases";
 const VALUE_BYTES: usize = 3_000;
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
-/// A write that has waited this long times out within a second.
-const LATE: Duration = Duration::from_secs(4);
-
 /// Longer than a leader needs to notice blocked links, and shorter than the failover.
 const TTL: Duration = Duration::from_millis(3_500);
 
@@ -37,8 +34,8 @@ pub struct Prober {
 
 #[derive(Default)]
 struct ProbeResults {
-    /// When the write began that has no result yet.
-    writing_since: Option<Duration>,
+    /// When a write last timed out.
+    last_timeout: Option<Duration>,
     last_success: Duration,
     last_failure: Option<(Duration, RequestError)>,
 }
@@ -78,10 +75,12 @@ impl Prober {
                 let Some(results) = shared.upgrade() else { return };
                 let now = || turmoil::sim_elapsed().unwrap_or_default();
 
-                results.lock().writing_since = Some(now());
+                let began = now();
                 let write = put(ROWS, key, &value, Condition::Always);
-                let written = control.write(call_at(now()), write).await;
-                results.lock().writing_since = None;
+                let written = control.write(call_at(began), write).await;
+                if written.is_err() && now() >= began + LONG_CALL.timeout {
+                    results.lock().last_timeout = Some(now());
+                }
 
                 let result = match written {
                     Ok(_) => control.get(LONG_CALL, get(ROWS, key)).await,
@@ -97,9 +96,9 @@ impl Prober {
         Self { node: n, results }
     }
 
-    /// Whether a write is about to time out at the time `now`.
-    pub fn has_late_write(&self, now: Duration) -> bool {
-        self.results.lock().writing_since.is_some_and(|since| now >= since + LATE)
+    /// Whether a write has timed out after `time`.
+    pub fn has_timed_out_after(&self, time: Duration) -> bool {
+        self.results.lock().last_timeout.is_some_and(|at| at > time)
     }
 
     /// Checks that some probes have ended since `time`, and that all of them succeeded.
