@@ -93,6 +93,7 @@ impl Relay {
         let mut losses = 0;
         let mut unrouted = 0;
 
+        // The id is assigned once, so every attempt carries the same one (H7).
         pending.assign_id(self.nodes.time_ms());
         while pending.can_be_sent() {
             match self.attempt(pending, &mut index).await {
@@ -120,13 +121,7 @@ impl Relay {
                     self.nodes.record_leader(response.headers());
                     return Ok(response);
                 }
-                Attempt::Response(response) => {
-                    // The clocks may have been corrected since the id was assigned.
-                    if has_code(&response, &[ErrorCode::ProxyClock]) {
-                        pending.assign_id(self.nodes.time_ms());
-                    }
-                    last = Ok(response);
-                }
+                Attempt::Response(response) => last = Ok(response),
                 Attempt::TooLong { succeeded: true } => return Err(error::RESULTS_TOO_LONG),
                 Attempt::TooLong { succeeded: false } => return Err(error::TOO_LONG),
                 Attempt::Unsent => {}

@@ -91,12 +91,10 @@ impl PendingRequest {
         Ok(Self { method: head.method, uri: node_uri(head.uri), headers, body })
     }
 
-    /// Gives the request a new id, unless an attempt may have run under its present one (H7).
+    /// Gives the request an id made of the time and a random number.
     pub(crate) fn assign_id(&mut self, now_ms: u64) {
-        if !self.is_repeat() {
-            let id = format!("{now_ms}-{:032x}", rand::random::<u128>());
-            self.headers.insert(PROXY_REQUEST, id.try_into().expect("digits are ASCII"));
-        }
+        let id = format!("{now_ms}-{:032x}", rand::random::<u128>());
+        self.headers.insert(PROXY_REQUEST, id.try_into().expect("digits are ASCII"));
     }
 
     /// Whether the request is a gRPC call.
