@@ -1,5 +1,6 @@
 //! The faults that leave a node's process running, and do not heal by themselves.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -44,10 +45,13 @@ impl Defect {
 
     /// Draws a defect. Each order of magnitude of a degree is equally likely.
     pub(super) fn draw(rng: &mut SmallRng, may_change_clocks: bool) -> Self {
-        let mut degree = |powers| 2_f64.powf(rng.random_range(powers));
-        let sync = Self::SlowSync(Duration::from_secs_f64(degree(-5.0..4.0)));
-        let links = Self::SlowLinks(degree(8.0..18.0) as u32);
-        let skew_ms = degree(9.0..27.0) as i64;
+        let mut degree = |powers: Range<u32>| {
+            let least = 1_u32 << rng.random_range(powers);
+            rng.random_range(least..2 * least)
+        };
+        let sync = Self::SlowSync(Duration::from_millis(degree(5..14).into()));
+        let links = Self::SlowLinks(degree(8..18));
+        let skew_ms = i64::from(degree(9..27));
         let clock = Self::WrongClock(if rng.random() { skew_ms } else { -skew_ms });
 
         let stopping = *Self::STOPPING.choose(rng).expect("there are defects");
