@@ -98,29 +98,33 @@ class Mirror(Mapping[str, bytes]):
             # Of two threads, only the first adds its entry.
             if self._ready_by_pid.setdefault(pid, ready) is ready:
                 try:
-                    spawn(lambda: self._follow(ready))
+                    spawn(lambda: self._follow(pid, ready))
                 except BaseException:
                     del self._ready_by_pid[pid]
                     raise
         return self._ready_by_pid[pid]
 
-    async def _follow(self, ready: Event) -> None:
+    def _is_followed_in(self, pid: int) -> bool:
+        # Under gevent, a forked child inherits its parent's background work, and starts its own.
+        return pid == os.getpid() and not self._has_ended()
+
+    async def _follow(self, pid: int, ready: Event) -> None:
         failures = 0
         try:
-            while not self._has_ended():
+            while self._is_followed_in(pid):
                 try:
-                    await self._watch(ready)
+                    await self._watch(pid, ready)
                 except Error as error:
                     ready.set()
-                    if not self._has_ended():
+                    if self._is_followed_in(pid):
                         log.warning("cannot update %r: %s", self, error)
                         failures += 1
                         await sleep(backoff(failures, RETRY_PAUSE_MAX))
         finally:
-            self._stopped_in_pid = os.getpid()
+            self._stopped_in_pid = pid
             ready.set()
 
-    async def _watch(self, ready: Event) -> None:
+    async def _watch(self, pid: int, ready: Event) -> None:
         was_old = False
         async with Watch(self._routes, self._keys, None) as watch:
             # The first update has the rows, and the second opens the stream.
@@ -128,7 +132,7 @@ class Mirror(Mapping[str, bytes]):
             await self._update(watch, wait=0)
             ready.set()
 
-            while not self._has_ended():
+            while self._is_followed_in(pid):
                 await self._update(watch, POLL_SECONDS)
                 is_old = self.age > SILENCE_SECONDS_MAX
                 if is_old and not was_old:
@@ -136,7 +140,13 @@ class Mirror(Mapping[str, bytes]):
                 was_old = is_old
 
     async def _update(self, watch: Watch, wait: float) -> None:
-        if batch := await watch.poll(wait):
+        pid = os.getpid()
+        batch = await watch.poll(wait)
+        # After a fork, the child's own watch may be further ahead.
+        if pid != os.getpid():
+            return
+
+        if batch:
             values = {} if batch.reset else dict(self._values)
             for event in batch.events:
                 if event.row:
