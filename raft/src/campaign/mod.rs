@@ -7,7 +7,7 @@
 //!
 //! Election timeouts are part of openraft's configuration, and the log supplies the last log id
 //! that candidates are compared by. After an unclean stop, a `survey` restricts votes further. On
-//! slow disks, [`crate::consensus::election_hold`] delays the next election.
+//! slow disks, `consensus::election_hold` delays the next election.
 //!
 //! # Invariants
 //!

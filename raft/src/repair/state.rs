@@ -2,7 +2,7 @@
 //!
 //! The replica keeps its log and its vote, so it stays the same voter. Any other replica can be the
 //! source, with or without a majority, because a state holds only committed entries. A
-//! replica that has [diverged](super::diverged) cannot use its own files, and prefers the majority
+//! replica that has diverged cannot use its own files, and prefers the majority
 //! that it differed from.
 
 use std::collections::BTreeSet;
