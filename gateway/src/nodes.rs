@@ -86,7 +86,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the median of the nodes' times, because they judge a request's age by their own
+    /// Returns the median of the nodes' times, because they check a request's age by their own
     /// median. This machine's clock stands in while no node tells the time.
     pub(crate) fn time_ms(&self) -> u64 {
         let mut times =

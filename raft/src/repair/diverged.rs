@@ -50,12 +50,12 @@ pub(crate) async fn watch(node: Arc<Node>, cluster: Arc<Cluster>, group: Arc<Gro
     group.digests.set_suspected(false);
 
     // One fault often affects several groups, and a restart would begin their comparisons anew.
-    let others_are_judged = async {
+    let others_are_compared = async {
         while cluster.view().groups.values().any(|other| other.digests.is_suspected()) {
             sleep(POLL_INTERVAL).await;
         }
     };
-    let _found_after_the_restart = timeout(OTHERS_TIMEOUT, others_are_judged).await;
+    let _found_after_the_restart = timeout(OTHERS_TIMEOUT, others_are_compared).await;
     (node.world.on_fatal)(Fatal::Restart(why));
 }
 
