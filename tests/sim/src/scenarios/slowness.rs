@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::health;
 use api::stall::Stage;
 
+use super::stalls;
 use crate::liveness::{self, Defect, Prober, SLOW_OUTAGE_MAX, Trial, gets_requests, own_stalls};
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
@@ -114,9 +115,5 @@ fn wrong_clock(scene: &mut Scene<'_, '_>, skew_ms: i64) -> Checked {
 }
 
 fn repair(scene: &mut Scene<'_, '_>, n: usize) -> Checked {
-    liveness::repair(scene.testbed, n);
-    scene.until(SLOW_OUTAGE_MAX, "the node returns", |scene| {
-        gets_requests(scene.testbed, n) && own_stalls(scene.testbed, n).is_empty()
-    })?;
-    scene.serves(n)
+    stalls::repair_within(scene, n, SLOW_OUTAGE_MAX)
 }

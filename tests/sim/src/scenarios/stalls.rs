@@ -80,8 +80,13 @@ fn each_defect(scene: &mut Scene<'_, '_>, offset: usize) -> Checked {
 }
 
 fn repair(scene: &mut Scene<'_, '_>, n: usize) -> Checked {
+    repair_within(scene, n, OUTAGE_MAX)
+}
+
+/// Ends a node's defect, and checks that the node serves again within `limit`.
+pub(super) fn repair_within(scene: &mut Scene<'_, '_>, n: usize, limit: Duration) -> Checked {
     liveness::repair(scene.testbed, n);
-    scene.until(OUTAGE_MAX, "the node returns", |scene| {
+    scene.until(limit, "the node returns", |scene| {
         gets_requests(scene.testbed, n) && own_stalls(scene.testbed, n).is_empty()
     })?;
     scene.serves(n)
