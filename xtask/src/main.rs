@@ -58,7 +58,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   sim    run simulated clusters: --seed S, or --seeds N for N new ones
   course NAME
          run the equivalent of a test of the course MIT 6.5840, as `go test -run NAME` would
-  chaos [--seconds N] [--seed S] [--replicas N] [--only FAULT,...] [--history FILE]
+  chaos [--seconds N] [--seed S] [--replicas N] [--upgrade] [--only FAULT,...] [--history FILE]
          inject faults into five real nodes, and add and remove nodes
   crashes [--rounds N] [--seed S] [--only POINT,...]
          kill nodes at every crash point, N times each (default: 1)

@@ -77,7 +77,16 @@ pub fn plan(seed: u64) -> Plan {
         timeout: Duration::from_secs(3),
     };
     let run = Duration::ZERO;
-    Plan { seed, run, settings, load, clients: CLIENTS, faults: Vec::new(), slow: None }
+    Plan {
+        seed,
+        run,
+        settings,
+        load,
+        clients: CLIENTS,
+        faults: Vec::new(),
+        slow: None,
+        previous_release: None,
+    }
 }
 
 /// Tries to crash a node in each of the cases. Logs through `progress`.

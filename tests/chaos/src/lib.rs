@@ -65,3 +65,4 @@ pub mod shell;
 pub mod testbed;
 pub mod topology;
 pub mod tracer;
+pub mod upgrade;

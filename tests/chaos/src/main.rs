@@ -13,7 +13,7 @@ use chaos::testbed::Testbed;
 use chaos::{evidence, packet_delay, sandbox};
 use clap::Parser;
 use oracle::{Limits, Tally, check_history};
-use tests::program;
+use tests::{program, released};
 
 /// Why a machine may lack a fault.
 const REQUIREMENTS: &str =
@@ -31,6 +31,9 @@ struct Args {
     /// Replicas of each group, from 3 to 5.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=5))]
     replicas: u8,
+    /// Begin with the previous release, and upgrade, go back and upgrade again between the faults.
+    #[arg(long)]
+    upgrade: bool,
     /// Save the history to this file.
     #[arg(long)]
     history: Option<PathBuf>,
@@ -89,7 +92,12 @@ fn kinds(only: &[String]) -> Result<Vec<Kind>, String> {
 }
 
 async fn run_and_check(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> {
-    let plan = Plan::new(args.seed, Duration::from_secs(args.seconds), kinds, args.replicas.into());
+    let length = Duration::from_secs(args.seconds);
+    let mut plan = Plan::new(args.seed, length, kinds, args.replicas.into());
+    if args.upgrade {
+        plan.previous_release = Some(released::binary(released::V0_5).await);
+    }
+
     let root = tempfile::Builder::new().prefix("rdb-chaos-").tempdir();
     let root = root.map_err(|error| format!("create a directory: {error}"))?;
     let start = Instant::now();

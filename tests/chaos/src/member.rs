@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -98,6 +99,18 @@ impl Member {
         if let Some(pid) = self.pid() {
             sandbox.adopt(self.n, pid);
         }
+    }
+
+    /// Sets the `rdb` for subsequent starts. The node's command names a link to it.
+    ///
+    /// # Errors
+    ///
+    /// If the link cannot be made.
+    pub fn set_program(&self, program: &Path) -> Result<(), String> {
+        let link = self.node.command.first().expect("a command begins with its program");
+        let _missing_at_first = fs::remove_file(link);
+        let linked = path::absolute(program).and_then(|program| symlink(program, link));
+        linked.map_err(|error| format!("{link}: {error}"))
     }
 
     /// Sets the extra environment variables for subsequent starts.

@@ -156,7 +156,7 @@ impl Testbed {
     }
 
     /// Waits until a healed node is ready, and records a violation if it is not in time.
-    async fn until_ready_again(&self, n: usize) -> Result<(), String> {
+    pub(crate) async fn until_ready_again(&self, n: usize) -> Result<(), String> {
         let node = &self.member(n).node;
         let start = Instant::now();
         while !node.client.is_ready().await {

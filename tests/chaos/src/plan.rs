@@ -1,5 +1,6 @@
 //! Derives the settings, workload and fault schedule of a run from its seed.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use oracle::{Outcome, Plan as Goal};
@@ -55,6 +56,8 @@ pub struct Plan {
     pub faults: Vec<Planned>,
     /// The node with a permanently slow clock, if any. Requires libfaketime.
     pub slow: Option<Slow>,
+    /// The `rdb` with which the nodes begin, if the run includes an [upgrade](crate::upgrade).
+    pub previous_release: Option<PathBuf>,
 }
 
 /// A node whose clock lags from the bootstrap on. The groups that it leads use its time until it
@@ -131,7 +134,7 @@ impl Plan {
         let faults = faults(&mut rng, run, kinds);
         let slow = Slow { node: rng.random_range(0..NODES), seconds: rng.random_range(SLOW) };
         let slow = Some(slow).filter(|_| kinds.contains(&Kind::Clock) && rng.random());
-        Self { seed, run, settings, load, clients, faults, slow }
+        Self { seed, run, settings, load, clients, faults, slow, previous_release: None }
     }
 
     /// Whether the run enables auth, which odd seeds do.

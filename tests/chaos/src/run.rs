@@ -127,7 +127,14 @@ pub async fn run(
 /// Injects the planned faults, and waits until clients have done enough operations.
 async fn inject_all(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
     let start = Instant::now();
-    for planned in &plan.faults {
+    for (index, planned) in plan.faults.iter().enumerate() {
+        for switch in plan.switches_before(index) {
+            match testbed.switch(plan, switch).await {
+                Ok(result) => progress(&format!("upgrade: {result}")),
+                Err(why) => testbed.context.violated(format!("upgrade: {why}")),
+            }
+        }
+
         sleep(if start.elapsed() > planned.due + HURRIED { HURRIED } else { planned.calm }).await;
         let beside = planned.beside.map(|kind| format!(" beside {}", kind.name()));
         let kind = format!("{}{}", planned.kind.name(), beside.unwrap_or_default());

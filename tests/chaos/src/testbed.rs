@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tests::ca::{Leaf, TestCa};
 use tests::node::Described;
-use tests::{Client, Credentials, Node, Protocol, binary};
+use tests::{Client, Credentials, Node, Protocol};
 use tokio::time::sleep;
 
 use crate::clock::WallClock;
@@ -23,6 +23,7 @@ use crate::plan::{GUEST, HOSTS, NODES, Plan, Settings, Slow};
 use crate::proxy::ProxyProcess;
 use crate::sandbox::{self, Sandbox};
 use crate::topology;
+use crate::upgrade::Release;
 
 const HTTPS_PORT: u16 = 8443;
 const PEER_PORT: u16 = 7402;
@@ -110,7 +111,10 @@ impl Testbed {
             };
             let log = root.join(format!("{name}.log"));
             let node = Node::new(n, &described, &authority.ca, log);
-            hosts.push(Member::new(n, node, root, Arc::clone(&context)));
+            let member = Member::new(n, node, root, Arc::clone(&context));
+            let release = if n == GUEST { Release::This } else { Release::Previous };
+            member.set_program(&plan.program(release))?;
+            hosts.push(member);
         }
         let slow = plan.slow.map(|slow| slow.node);
         let (replicas, (resharding, overview)) = (plan.settings.replicas, Default::default());
@@ -357,7 +361,7 @@ fn command(
         ("storage-disk-floor", "16MiB".to_owned()),
         ("runtime-workers", "2".to_owned()),
     ];
-    let mut command = vec![binary::path().display().to_string(), "node".to_owned()];
+    let mut command = vec![file("rdb"), "node".to_owned()];
     for (flag, value) in set {
         command.extend([format!("--{flag}"), value]);
     }

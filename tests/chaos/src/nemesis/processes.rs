@@ -42,7 +42,7 @@ impl Testbed {
     }
 
     /// Restarts the nodes one at a time, waiting until each is ready again.
-    pub(super) async fn restart(&self, nodes: &[usize], down: Duration) -> Injected {
+    pub(crate) async fn restart(&self, nodes: &[usize], down: Duration) -> Injected {
         for &n in nodes {
             let member = self.member(n);
             if !member.terminate(STOP_MAX).await {
