@@ -1,4 +1,4 @@
-//! The wall clock, for token expiry, stream timestamps and metrics.
+//! This machine's wall clock, for reports. The result of a request depends on the cluster's time.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -15,7 +15,6 @@ use axum::http::StatusCode;
 use super::credentials::Credentials;
 use super::principal::{Need, Principal};
 use crate::backend::Backend;
-use crate::clock::now_ms;
 use crate::http::error::HttpError;
 
 /// The sender of one request.
@@ -40,7 +39,7 @@ impl Identity {
             enforcement => self.auth_store(service, enforcement, Consistency::Linearizable)?,
         };
         let Some(auth) = auth else { return Ok(None) };
-        let principal = Principal::identify(&self.credentials, &auth, now_ms())?;
+        let principal = Principal::identify(&self.credentials, &auth, service.cluster_time_ms())?;
         Ok(Some(&self.admitted.insert((auth, principal)).1))
     }
 
@@ -63,7 +62,7 @@ impl Identity {
         read: Consistency,
     ) -> Result<Option<Cow<'_, Principal>>, HttpError> {
         let auth = self.auth_store(service, service.enforcement(), read)?;
-        auth.map(|auth| self.principal_at(&auth, now_ms())).transpose()
+        auth.map(|auth| self.principal_at(&auth, service.cluster_time_ms())).transpose()
     }
 
     /// Returns the auth store that the node enforces now, or `None` if auth is disabled.

@@ -17,7 +17,6 @@ use super::services::WaitingCall;
 use super::session::Store;
 use crate::auth::credentials::Credentials;
 use crate::auth::identity::Identity;
-use crate::clock::now_ms;
 use crate::grpc::call::GrpcResult;
 use crate::http::error::HttpError;
 
@@ -56,7 +55,8 @@ async fn log_in(store: &Store, request: AuthenticateRequest) -> Result<Option<St
         let auth = auth_store(store)?;
         let auth = auth.ok_or_else(|| Error::new(Code::FailedPrecondition, NOT_ENABLED))?;
         let token = auth.token(&TokenHash::of(&password));
-        if token.is_some_and(|token| token.name == name && !token.has_expired(now_ms())) {
+        let now_ms = store.state.service.cluster_time_ms();
+        if token.is_some_and(|token| token.name == name && !token.has_expired(now_ms)) {
             return Ok(Some(password));
         }
         match auth.users.get(&name) {

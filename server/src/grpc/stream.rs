@@ -34,7 +34,6 @@ use tonic::Status;
 use crate::activity::Trace;
 use crate::auth::Need;
 use crate::auth::credentials::Credentials;
-use crate::clock::now_ms;
 use crate::framing::intake::PREFIX_BYTES;
 use crate::framing::response::framed;
 use crate::framing::txn::fields;
@@ -120,7 +119,7 @@ pub(super) fn open(
     let timeout = header::grpc_timeout(headers, state.options.request_timeout)?;
     let (outbox, responses) = mpsc::channel(RESPONSES_WAITING);
     let credentials = guard.identity.credentials.clone();
-    let opened_ms = now_ms();
+    let opened_ms = state.service.cluster_time_ms();
     let body_budget = guard.body_budget().clone();
     let stream =
         RequestStream { state, credentials, client, timeout, opened_ms, body_budget, outbox };

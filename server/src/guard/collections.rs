@@ -11,7 +11,6 @@ use super::Guard;
 use super::kv::{read_error, write_error};
 use crate::activity::Keys;
 use crate::auth::principal::{Need, Principal};
-use crate::clock::now_ms;
 use crate::http::error::HttpError;
 
 impl Guard {
@@ -205,7 +204,7 @@ impl Guard {
 
     /// Collections share their counters, so a load that runs far ahead affects all of them.
     fn check_load_revision(&self, revision: u64) -> Result<(), HttpError> {
-        let floor = version_floor(now_ms());
+        let floor = version_floor(self.state.service.cluster_time_ms());
         match self.principal(Consistency::Linearizable)? {
             Some(principal) if revision > floor && principal.meets(Need::Admin).is_err() => {
                 let on = format!("everything (*), which a load above revision {floor} requires");

@@ -77,6 +77,19 @@ async fn a_range_is_cut_to_the_allowed_prefixes_before_it_is_read() {
 }
 
 #[tokio::test]
+async fn a_token_expires_by_the_time_of_the_cluster() {
+    let node = closed(rules("write", &[""])).await;
+    let (hash, role) = (TokenHash::of("brief"), "app".to_owned());
+    node.fake.grant(&Change::CreateToken { hash, role, name: None, ttl_ms: Some(60_000) }).unwrap();
+
+    for (time_ms, status) in [(1, 204), (u64::MAX, 401)] {
+        *node.fake.time_ms.lock() = Some(time_ms);
+        let response = by("brief", &node, "PUT /v1/kv/c/k", "v").await;
+        assert_eq!(response.status, status, "{response:?}");
+    }
+}
+
+#[tokio::test]
 async fn write_alone_shows_no_value() {
     let node = closed(rules("write", &[""])).await;
     let command = |action: &str, more: &str| {

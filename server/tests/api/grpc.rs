@@ -130,6 +130,14 @@ async fn a_quiet_stream_gets_keepalives() {
 }
 
 #[tokio::test]
+async fn a_stream_tells_the_time_by_which_its_requests_are_checked() {
+    let node = start().await;
+    *node.fake.time_ms.lock() = Some(7_000);
+    let (_requests, _responses, now_ms) = open_stream(&client(&node).await, None).await;
+    assert_eq!(now_ms, 7_000);
+}
+
+#[tokio::test]
 async fn a_request_that_is_streamed_twice_runs_once() {
     let node = start().await;
     let (requests, mut responses, now_ms) = open_stream(&client(&node).await, Some("me")).await;

@@ -43,6 +43,8 @@ pub struct Fake {
     pub unready: Mutex<Option<String>>,
     /// Whether the node reports that it hears no majority.
     pub cut_off: Mutex<bool>,
+    /// The cluster's time, if it differs from this machine's.
+    pub time_ms: Mutex<Option<u64>>,
     /// The status to report instead of the minimal default.
     pub known: Mutex<Option<Status>>,
     /// The diagnostics to report.

@@ -184,7 +184,7 @@ impl Monitor for Fake {
 
     fn cluster_time_ms(&self) -> u64 {
         let now = std::time::UNIX_EPOCH.elapsed().expect("the clock is after 1970");
-        now.as_millis().try_into().expect("the time fits")
+        self.time_ms.lock().unwrap_or(now.as_millis().try_into().expect("the time fits"))
     }
 
     fn lacks_leader(&self, _: &str) -> bool {
