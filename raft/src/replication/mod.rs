@@ -310,26 +310,25 @@ async fn open(
     let taken = move |request: &Option<_>| ready(request.as_ref().is_some_and(&is_accepted));
     let whole = while_space_lasts(requests.take_while(taken).filter_map(ready), &group);
 
-    let full = Arc::downgrade(&group);
     let (admit, mut permits) = mpsc::channel(UNACKNOWLEDGED_REQUESTS_MAX);
     let results = group.handle.append(admitted(whole, admit));
     let results = results.inspect(move |_| {
         let _released = permits.try_recv();
     });
 
-    let results = results.map(move |result| match result {
-        Ok(result)
-            if kind == Kind::Heartbeats
-                && !reversion::check_heartbeat(&cluster, &group, &result) =>
-        {
-            Err(Status::data_loss("this node has lost entries that it had acknowledged"))
+    // A hung leader keeps its streams open, and they must not keep a closed replica on the disk.
+    let replica = Arc::downgrade(&group);
+    let full = Arc::downgrade(&group);
+    let results = results.map(move |result| {
+        let result = result.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        let group = replica.upgrade().ok_or_else(|| Status::unavailable("the group is closed"))?;
+        if kind == Kind::Heartbeats && !reversion::check_heartbeat(&cluster, &group, &result) {
+            return Err(Status::data_loss("this node has lost entries that it had acknowledged"));
         }
-        Ok(result) => {
-            *group.last_contact.lock() = result.is_ok().then(Instant::now);
-            let awaits_commit = group.awaits_commit();
-            Ok(peer::AppendResponse { awaits_commit, ..message::append_result(&result) })
-        }
-        Err(fatal) => Err(Status::unavailable(fatal.to_string())),
+
+        *group.last_contact.lock() = result.is_ok().then(Instant::now);
+        let awaits_commit = group.awaits_commit();
+        Ok(peer::AppendResponse { awaits_commit, ..message::append_result(&result) })
     });
 
     let no_space = move || {

@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use api::cluster::AdminOp;
 use api::health;
 use api::stall::Stage;
 
 use super::stalls;
+use crate::disk::Volume;
 use crate::liveness::{self, Defect, Prober, SLOW_OUTAGE_MAX, Trial, gets_requests, own_stalls};
 use crate::scenario::Scenario;
 use crate::scene::group::GROUP;
+use crate::scene::members::one_of;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Slow disks and links, and wrong clocks.
-pub const ALL: [Scenario; 8] = [
+pub const ALL: [Scenario; 9] = [
     Scenario::new("slow_disks_elect", 5, |scene| elects(scene, 400, 4, 10))
         .about("With 400 ms per sync, a dead leader is replaced within 10 s"),
     Scenario::new("very_slow_disks_elect", 3, |scene| elects(scene, 2_000, 2, 30))
@@ -29,6 +32,9 @@ pub const ALL: [Scenario; 8] = [
         .about("A leader whose clock is 10 s behind accepts the gateway's writes"),
     Scenario::new("leader_clock_ahead", 3, |scene| wrong_clock(scene, 60_000))
         .about("A leader whose clock is a minute ahead accepts the gateway's writes"),
+    Scenario::new("drain_beside_a_hung_leader", 5, drain_beside_a_hung_leader)
+        .with_replicas(3)
+        .about("A sound voter is drained although the disk of its former leader hangs"),
 ];
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -112,6 +118,23 @@ fn wrong_clock(scene: &mut Scene<'_, '_>, skew_ms: i64) -> Checked {
     let is_named = problems.iter().any(|problem| problem.what.contains("clock"));
     ensure(is_named, || format!("health says {problems:?}"))?;
     repair(scene, leader)
+}
+
+fn drain_beside_a_hung_leader(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader_of(GROUP)?;
+    let voter = one_of(&scene.holders(), &[leader])?;
+    let hung = Defect::Hung(Volume::Log);
+    Trial::begin(scene.testbed, hung, &[leader])?.finish(scene.testbed, SECOND)?;
+
+    scene.administer(AdminOp::Drain(scene.name(voter)))?;
+    scene.until(SLOW_OUTAGE_MAX, "the drained node deletes its replica", |scene| {
+        let id = scene.id(voter);
+        let topology = &scene.meta().topology;
+        id.is_some_and(|id| topology.replica(GROUP, id).is_none())
+    })?;
+
+    repair(scene, leader)?;
+    scene.execute(AdminOp::Undrain(scene.name(voter)))
 }
 
 fn repair(scene: &mut Scene<'_, '_>, n: usize) -> Checked {
