@@ -44,7 +44,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A check shares its connection with the requests. If it takes this long, so do they.
-const CHECK_DELAYED: Duration = Duration::from_millis(500);
+pub(crate) const DELAYED: Duration = Duration::from_millis(500);
 
 /// How often a waiting request looks at its node's health. A stalled node would hold it for the
 /// whole request timeout, which is longer than many leases last.
@@ -138,9 +138,10 @@ impl NodeLink {
         time_ms.checked_add(at.elapsed().as_millis().try_into().ok()?)
     }
 
-    /// Whether the node has recently failed or delayed requests.
-    pub(crate) fn is_avoided(&self) -> bool {
-        self.avoidance.lock().is_active()
+    /// Returns the current period, if the node has recently failed or delayed requests.
+    pub(crate) fn avoided_for(&self) -> Option<Duration> {
+        let avoidance = self.avoidance.lock();
+        avoidance.is_active().then_some(avoidance.period)
     }
 
     /// Prefers other nodes for a while, whatever this one's checks say.
@@ -300,12 +301,12 @@ impl NodeLink {
     /// Checks the node, and avoids it as soon as that takes long.
     async fn timed_check(&self, session: &Session) -> (Health, Option<u64>) {
         let mut checking = pin!(check(session.connection.clone()));
-        if let Ok(checked) = timeout(CHECK_DELAYED, &mut checking).await {
+        if let Ok(checked) = timeout(DELAYED, &mut checking).await {
             return checked;
         }
 
         self.avoid("it responds slowly");
-        let checked = timeout(CHECK_TIMEOUT.saturating_sub(CHECK_DELAYED), checking).await;
+        let checked = timeout(CHECK_TIMEOUT.saturating_sub(DELAYED), checking).await;
         checked.unwrap_or((Health::NotReady, None))
     }
 }

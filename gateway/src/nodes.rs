@@ -103,15 +103,15 @@ impl Nodes {
     }
 
     /// Returns the first of the healthiest connected nodes from `index` on. Without a majority no
-    /// node is healthy, and stale reads must still get through. An avoided node comes last among
-    /// its equals, so if all are equally slow, the order is the usual one.
+    /// node is healthy, and stale reads must still get through. Equally healthy nodes are ordered
+    /// by their periods of avoidance, so if all are equally slow, the order is the usual one.
     pub(crate) fn from(&self, index: usize) -> Option<(usize, Arc<NodeLink>)> {
         let links = self.links.read();
         let count = links.len();
         let in_turn = (index..index + count).map(|index| index % count);
         let in_turn = in_turn.filter_map(|index| Some((index, &links.get(index)?.link)));
         let ranked = in_turn.filter_map(|(index, link)| {
-            let rank = (link.health()?, link.is_avoided());
+            let rank = (link.health()?, link.avoided_for());
             Some((rank, index, link))
         });
         let (_, index, link) = ranked.min_by_key(|(rank, ..)| *rank)?;

@@ -16,7 +16,7 @@ use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{self, GatewayError};
-use crate::link::Attempt;
+use crate::link::{Attempt, DELAYED};
 use crate::nodes::Nodes;
 use crate::request::{self, PendingRequest};
 use crate::response::HttpResponse;
@@ -152,8 +152,9 @@ impl Relay {
         let Some((found, link)) = self.nodes.from(*index) else { return Attempt::Unsent };
         *index = found + 1;
 
+        let sent_at = Instant::now();
         let attempt = link.send(pending, || self.nodes.any_serves()).await;
-        if let Some(reason) = reason_to_avoid(&attempt) {
+        if let Some(reason) = reason_to_avoid(&attempt, sent_at.elapsed()) {
             link.avoid(reason);
         }
         attempt
@@ -161,13 +162,16 @@ impl Relay {
 }
 
 /// Says what went wrong, if the attempt's node or the path to it may be the cause.
-fn reason_to_avoid(attempt: &Attempt) -> Option<&'static str> {
+fn reason_to_avoid(attempt: &Attempt, took: Duration) -> Option<&'static str> {
     match attempt {
         Attempt::Lost | Attempt::TimedOut => Some("a request got no response"),
         Attempt::Response(response) if has_code(response, &NODE_SPECIFIC) => {
             Some("it rejected a request")
         }
-        Attempt::Response(response) if has_code(response, &STUCK) => Some("a request timed out"),
+        // A sound node, too, misses a client's deadline if that is very short.
+        Attempt::Response(response) if has_code(response, &STUCK) && took >= DELAYED => {
+            Some("a request timed out")
+        }
         Attempt::Response(_) | Attempt::TooLong { .. } | Attempt::Unsent => None,
     }
 }
@@ -189,4 +193,19 @@ fn is_stuck(response: &HttpResponse) -> bool {
 fn has_code(response: &HttpResponse, codes: &[ErrorCode]) -> bool {
     let mut errors = ERRORS.into_iter().filter_map(|error| response.headers().get(error));
     errors.any(|error| codes.iter().any(|code| error == code.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_counts_against_a_node_only_if_it_had_time() {
+        let mut response = HttpResponse::default();
+        response.headers_mut().insert(error::ERROR, "outcome_unknown".try_into().unwrap());
+        let attempt = Attempt::Response(response);
+
+        assert_eq!(reason_to_avoid(&attempt, Duration::from_millis(10)), None);
+        assert_eq!(reason_to_avoid(&attempt, DELAYED), Some("a request timed out"));
+    }
 }

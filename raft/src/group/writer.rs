@@ -128,6 +128,9 @@ struct Unit {
     done: oneshot::Sender<Result<Vec<CommandResult>, Unavailable>>,
 }
 
+/// A write with less time may expire in a sound group, so it says nothing about the leader.
+const COUNTED_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+
 /// The unit is queued, and its caller may still withdraw it.
 const WAITING: u8 = 0;
 /// A batch has taken the unit, so it may be applied.
@@ -173,7 +176,8 @@ impl Writer {
         }
 
         let group = self.group;
-        let number = lane.arrived.fetch_add(1, Ordering::Relaxed) + 1;
+        let counted = u64::from(timeout >= COUNTED_TIMEOUT_MIN);
+        let number = lane.arrived.fetch_add(counted, Ordering::Relaxed) + counted;
         match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(unknown @ Err(Unavailable::Unknown { .. }))) => unknown,
             Ok(Ok(result)) => {

@@ -111,6 +111,15 @@ async fn each_caller_gets_its_own_result() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_write_that_had_enough_time_stays_unresolved() {
+    let writer = writer(&Log::new(0));
+    for (timeout, unresolved) in [(SECOND / 100, 0..0), (SECOND, 0..1)] {
+        writer.write(command(1), Origin::Here, timeout).await.unwrap_err();
+        assert_eq!(writer.unresolved(), unresolved);
+    }
+}
+
 #[tokio::test]
 async fn queued_writes_join_the_next_batch() {
     let log = Log::new(0);
