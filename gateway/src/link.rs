@@ -278,15 +278,16 @@ impl NodeLink {
         Ok((Session { connection, stream }, ended))
     }
 
-    /// Makes the connection available for requests, and polls readiness until it ends. This also
-    /// returns once the node has ended the shared stream. Requests in flight still complete.
+    /// Polls readiness until the connection ends, and lets requests use it after the first check.
+    /// This also returns once the node has ended the shared stream. Requests in flight still
+    /// complete.
     async fn monitor(&self, session: Arc<Session>, ended: JoinHandle<()>) {
-        *self.session.lock() = Some(Arc::clone(&session));
         let checks = async {
             while !session.stream.as_ref().is_some_and(Stream::has_ended) {
                 let (health, time_ms) = self.timed_check(&session).await;
                 *self.health.lock() = health;
                 *self.time.lock() = time_ms.map(|time_ms| (time_ms, Instant::now()));
+                self.session.lock().get_or_insert_with(|| Arc::clone(&session));
                 sleep(CHECK_INTERVAL).await;
             }
         };

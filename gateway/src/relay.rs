@@ -93,8 +93,6 @@ impl Relay {
         let mut losses = 0;
         let mut unrouted = 0;
 
-        // The id is assigned once, so every attempt carries the same one (H7).
-        pending.assign_id(self.nodes.time_ms());
         while pending.can_be_sent() {
             match self.attempt(pending, &mut index).await {
                 // During an upgrade, another node may have the route.
@@ -151,6 +149,9 @@ impl Relay {
     async fn attempt(&self, pending: &mut PendingRequest, index: &mut usize) -> Attempt {
         let Some((found, link)) = self.nodes.from(*index) else { return Attempt::Unsent };
         *index = found + 1;
+
+        // The id waits for the first connected node, because that has told the time.
+        pending.ensure_id(|| self.nodes.time_ms());
 
         let sent_at = Instant::now();
         let attempt = link.send(pending, || self.nodes.any_serves()).await;

@@ -1,7 +1,7 @@
 //! Buffers a client's request so that it can be sent more than once.
 //!
-//! The request has the same id at every node: its arrival time and a random number. The cluster
-//! applies an id at most once, and rejects an id that is too old to be deduplicated.
+//! The request has the same id at every node: the time of its first attempt and a random number.
+//! The cluster applies an id at most once, and rejects an id that is too old to be deduplicated.
 //!
 //! A short body is buffered. A long one is streamed, and cannot be sent again once a node has
 //! begun to read it.
@@ -87,14 +87,18 @@ impl PendingRequest {
             headers.remove(hop_header);
         }
 
+        headers.remove(PROXY_REQUEST);
         headers.remove(PROXY_REPEAT);
         Ok(Self { method: head.method, uri: node_uri(head.uri), headers, body })
     }
 
-    /// Gives the request an id made of the time and a random number.
-    pub(crate) fn assign_id(&mut self, now_ms: u64) {
-        let id = format!("{now_ms}-{:032x}", rand::random::<u128>());
-        self.headers.insert(PROXY_REQUEST, id.try_into().expect("digits are ASCII"));
+    /// Gives the request an id made of the time and a random number, unless it has one. Every
+    /// attempt thus carries the same id (H7).
+    pub(crate) fn ensure_id(&mut self, now_ms: impl FnOnce() -> u64) {
+        self.headers.entry(PROXY_REQUEST).or_insert_with(|| {
+            let id = format!("{}-{:032x}", now_ms(), rand::random::<u128>());
+            id.try_into().expect("digits are ASCII")
+        });
     }
 
     /// Whether the request is a gRPC call.
