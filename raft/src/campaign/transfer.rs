@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::metrics::RaftMetrics;
-use tokio::time::Instant;
 
 use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
@@ -155,7 +154,7 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
                     "this node's disk is much slower than its peers'; yielding leadership"
                 );
             }
-            *node.slow_at.lock() = Some(Instant::now());
+            node.slowness.lock().record_fault();
         }
 
         let is_urgent = cluster.view().standing.yields || node.space.metrics().is_short();

@@ -15,6 +15,7 @@ pub(crate) mod repairs;
 pub(crate) mod scheduler;
 pub(crate) mod scrubber;
 pub(crate) mod sizes;
+mod slowness;
 pub mod snapshot_requests;
 mod stalls;
 mod status;
@@ -44,6 +45,7 @@ use self::claim::{Claim, StartError};
 use self::clean_stop::CleanStop;
 use self::faults::Faults;
 use self::foreign::ForeignNodes;
+use self::slowness::Slowness;
 use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
@@ -56,9 +58,6 @@ use crate::transport::report::ProgressReport;
 
 pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
-
-/// How long a node avoids leading groups after it has given one up for being slow or stalled.
-const SLOW_KEPT: Duration = Duration::from_secs(600);
 
 /// One node.
 pub struct Node {
@@ -85,10 +84,8 @@ pub struct Node {
     pub(crate) shrinking_until: Mutex<Option<tokio::time::Instant>>,
     /// This node's report, once its groups are open. Only the progress monitor replaces it.
     pub(crate) progress: Mutex<Option<ProgressReport>>,
-    /// When this node was last found to be too slow for a group that it led.
-    pub(crate) slow_at: Mutex<Option<tokio::time::Instant>>,
-    /// When this node last yielded a group because its writes timed out.
-    pub(crate) resigned_at: Mutex<Option<tokio::time::Instant>>,
+    /// When this node was last too slow for a group that it led.
+    pub(crate) slowness: Mutex<Slowness>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
     /// The record of the last stop, if that was clean.
@@ -147,8 +144,7 @@ impl Node {
             space: Arc::new(space),
             shrinking_until: Mutex::default(),
             progress: Mutex::default(),
-            slow_at: Mutex::default(),
-            resigned_at: Mutex::default(),
+            slowness: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
             clean_stop,
@@ -325,13 +321,8 @@ impl Node {
 
     /// Whether this node is at fault, or was recently too slow for a group that it led.
     pub fn avoids_leading(&self) -> bool {
-        self.slow_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
-            || self.has_resigned()
+        self.slowness.lock().avoids_leading()
             || self.member.get().is_some_and(|cluster| !cluster.view().standing.faults.is_empty())
-    }
-
-    fn has_resigned(&self) -> bool {
-        self.resigned_at.lock().is_some_and(|at| at.elapsed() < SLOW_KEPT)
     }
 
     /// Adopts the topology in the meta group's state. Fails until the bootstrap is recorded there.

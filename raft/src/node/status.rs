@@ -62,7 +62,7 @@ impl Node {
         diagnostics.stalls = self.stalls();
         let slow_sync = self.opened.get().and_then(|opened| opened.wal.slow_sync());
         diagnostics.slow_sync_ms = slow_sync.and_then(|took| took.as_millis().try_into().ok());
-        diagnostics.has_resigned = self.has_resigned();
+        diagnostics.has_resigned = self.slowness.lock().has_resigned();
         diagnostics.repairs = self.faults.repairs.report(self.wall_ms());
         diagnostics.lost_writes.clone_from(&self.lost_writes.lock());
         diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);

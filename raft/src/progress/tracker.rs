@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use api::GroupId;
 use api::majority::{self, Voters};
 use api::stall::Stage;
@@ -68,7 +66,7 @@ impl Tracker {
 
         let leads = replica.is_some_and(|group| group.leader() == Some(tick.cluster.me));
         if leads && blamed.is_some_and(|stage| !stage.depends_on_leader()) {
-            *tick.node.slow_at.lock() = Some(Instant::now());
+            tick.node.slowness.lock().record_fault();
         }
 
         if leads {
@@ -88,7 +86,7 @@ impl Tracker {
                 group = %gid,
                 "writes time out although the followers keep up; yielding leadership"
             );
-            *tick.node.resigned_at.lock() = Some(Instant::now());
+            tick.node.slowness.lock().record_resignation();
         }
     }
 

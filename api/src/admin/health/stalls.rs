@@ -106,7 +106,7 @@ pub(super) fn notices(report: &Report) -> impl Iterator<Item = Notice> {
     report.resigned.iter().map(|node| Notice {
         code: "slow_leader".to_owned(),
         message: format!(
-            "writes timed out while {node} was leading, so it avoids leading for ten minutes; \
+            "writes timed out while {node} was leading, so it avoids leading for a while; \
              check its network link and its CPU, unless the whole cluster is overloaded"
         ),
     })
