@@ -86,7 +86,7 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
         if standing != view.standing {
             cluster.update(|view| view.standing = standing);
         }
-        *node.progress.lock() = Some(monitor.report(tick.timeout));
+        *node.progress.lock() = Some(monitor.report(&tick));
         monitor.log(&node.options.name, node.stalls());
     }
 }
@@ -130,11 +130,14 @@ impl Monitor {
         standing
     }
 
-    fn report(&self, timeout: Duration) -> ProgressReport {
-        let failing_for = self.readiness.failing_for;
-        let mut report = ProgressReport { failing_for, ..ProgressReport::default() };
+    fn report(&self, tick: &Tick<'_>) -> ProgressReport {
+        let mut report = ProgressReport {
+            failing_for: self.readiness.failing_for,
+            has_just_resigned: tick.node.slowness.lock().has_just_resigned(),
+            ..ProgressReport::default()
+        };
         for (&gid, group) in &self.groups {
-            report.waits.extend(group.report(gid, timeout));
+            report.waits.extend(group.report(gid, tick.timeout));
             report.horizons_ms.extend(group.horizon.time_ms().map(|time_ms| (gid, time_ms)));
         }
         report

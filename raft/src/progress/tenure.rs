@@ -20,9 +20,9 @@ pub(super) struct Observation {
     pub(super) longest_wait: Duration,
     /// The nodes on which writes wait longer than usual.
     pub(super) waiting: BTreeSet<NodeId>,
-    /// Whether a majority without the leader keeps up, and has a voter that is fit to lead.
+    /// Whether a majority without the leader keeps up, and has a voter that has not just yielded.
     pub(super) has_successor: bool,
-    /// Whether another voter has recently been too slow to lead.
+    /// Whether another voter has just yielded for the same reason.
     pub(super) follows_a_slow_leader: bool,
 }
 

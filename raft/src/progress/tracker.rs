@@ -116,11 +116,11 @@ impl Tracker {
                 && !waits_of(id).any(is_slow)
                 && !tick.node.space.disks.is_short(id)
         };
-        let hellos =
-            majority::ids(voters).into_iter().filter_map(|id| tick.view.hello_response(id));
-        let (unfit, fit): (Vec<_>, Vec<_>) = hellos.partition(|hello| hello.slow_disk);
-        seen.has_successor = !fit.is_empty() && majority::agrees(voters, keeps_up);
-        seen.follows_a_slow_leader = !unfit.is_empty();
+        let reports = majority::ids(voters).into_iter().filter_map(|id| tick.links.report(id));
+        let (resigned, untried): (Vec<_>, Vec<_>) =
+            reports.partition(|report| report.has_just_resigned);
+        seen.has_successor = !untried.is_empty() && majority::agrees(voters, keeps_up);
+        seen.follows_a_slow_leader = !resigned.is_empty();
         seen
     }
 

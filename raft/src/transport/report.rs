@@ -18,6 +18,8 @@ pub(crate) struct ProgressReport {
     pub(crate) horizons_ms: BTreeMap<GroupId, u64>,
     /// For how long the node has not been ready because it is at fault.
     pub(crate) failing_for: Duration,
+    /// Whether the node has just yielded a group because its writes timed out.
+    pub(crate) has_just_resigned: bool,
 }
 
 /// The age of the oldest pending work at one stage.
@@ -63,6 +65,7 @@ impl From<&peer::Progress> for ProgressReport {
                 .map(|horizon| (GroupId(horizon.group), horizon.time_ms))
                 .collect(),
             failing_for: Duration::from_millis(message.failing_ms),
+            has_just_resigned: message.has_just_resigned,
         }
     }
 }
@@ -83,6 +86,7 @@ impl From<ProgressReport> for peer::Progress {
             blocked_ms: millis(report.blocked),
             horizons: report.horizons_ms.into_iter().map(horizon).collect(),
             failing_ms: millis(report.failing_for),
+            has_just_resigned: report.has_just_resigned,
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::scene::members::one_of;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Slow disks and links, and wrong clocks.
-pub const ALL: [Scenario; 9] = [
+pub const ALL: [Scenario; 10] = [
     Scenario::new("slow_disks_elect", 5, |scene| elects(scene, 400, 4, 10))
         .about("With 400 ms per sync, a dead leader is replaced within 10 s"),
     Scenario::new("very_slow_disks_elect", 3, |scene| elects(scene, 2_000, 2, 30))
@@ -24,6 +24,8 @@ pub const ALL: [Scenario; 9] = [
         .about("A dead leader is replaced although one of two voters needs 1 s per sync"),
     Scenario::new("slow_leader_yields", 3, slow_leader_yields)
         .about("A leader on a slow link yields, and health names it"),
+    Scenario::new("slow_successor_yields", 3, slow_successor_yields)
+        .about("So does a leader that has just taken over from one with a hung disk"),
     Scenario::new("lagging_replica_is_bypassed", 3, lagging_replica)
         .about("A follower that falls ever further behind is at fault, and returns when repaired"),
     Scenario::new("slow_cluster_keeps_a_leader", 5, slow_cluster)
@@ -73,6 +75,18 @@ fn slow_leader_yields(scene: &mut Scene<'_, '_>) -> Checked {
     let name = &scene.testbed.node(leader).name;
     ensure(texts.iter().any(|text| text.contains(name)), || format!("health says {texts:?}"))?;
     repair(scene, leader)
+}
+
+fn slow_successor_yields(scene: &mut Scene<'_, '_>) -> Checked {
+    let first = scene.leader()?;
+    let others = scene.all_but(&[first]);
+    let prober = Prober::start(scene.testbed, first);
+    Defect::Hung(Volume::Log).inject(scene.testbed, first);
+    scene.until(SLOW_OUTAGE_MAX, "another node leads", |scene| scene.reign(&others).is_some())?;
+
+    drop(prober);
+    repair(scene, first)?;
+    slow_leader_yields(scene)
 }
 
 fn lagging_replica(scene: &mut Scene<'_, '_>) -> Checked {
