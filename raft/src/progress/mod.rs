@@ -12,6 +12,7 @@
 //!   that can work.
 
 mod blame;
+mod copy;
 mod horizon;
 mod links;
 pub(crate) mod probes;
