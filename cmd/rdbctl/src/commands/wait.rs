@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::health::{NodeHealth, Report};
 use api::limits::SHARDS;
+use api::stall::Stage;
 use clap::Args;
 use client::Client;
 use client::cluster::{GroupState, NodeState, WarningCode};
@@ -113,6 +114,7 @@ pub(super) fn missing(report: &Report, nodes: Option<u32>) -> Option<String> {
     cluster(report)
         .or_else(|| groups(report))
         .or_else(|| members(report, nodes))
+        .or_else(|| slow_writes(report))
         .or_else(|| steps_left(&report.steps).filter(|_| nodes.is_none()))
         .or_else(|| report::resharding(report).filter(|_| nodes.is_none()))
         .as_deref()
@@ -195,6 +197,11 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
     Some(format!("no status from {silent}"))
 }
 
+fn slow_writes(report: &Report) -> Option<String> {
+    let stall = report.stalls.iter().find(|stall| stall.stage == Stage::Write)?;
+    Some(format!("writes wait too long in group {}", stall.gid))
+}
+
 fn zones(report: &Report, wanted: usize) -> Option<String> {
     let found = report.data_zones();
     (found < wanted).then(|| format!("the nodes are in {found} of {wanted} zones"))
@@ -227,6 +234,7 @@ fn because(what: &str, report: &Report) -> String {
 mod tests {
     use super::*;
     use api::health::{Endpoint, GroupHealth};
+    use api::stall::Stall;
 
     fn node(name: &str, ready: Option<bool>, reachable: bool) -> NodeHealth {
         NodeHealth { name: name.to_owned(), ready, reachable, ..NodeHealth::default() }
@@ -254,6 +262,13 @@ mod tests {
     fn silent_endpoint() -> Endpoint {
         let silence = Some("refused".to_owned());
         Endpoint { address: "https://b:1".to_owned(), silence, ..Endpoint::default() }
+    }
+
+    #[test]
+    fn ready_nodes_are_not_enough_while_writes_time_out() {
+        let stall = Stall::new("a", api::GroupId(2), Stage::Write, Duration::from_secs(5));
+        let report = Report { stalls: vec![stall], ..whole() };
+        assert_eq!(missing(&report, Some(1)).unwrap(), "writes wait too long in group 2");
     }
 
     #[test]
