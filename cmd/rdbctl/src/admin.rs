@@ -31,7 +31,7 @@ pub(crate) use plan::{Description, Work};
 use progress::{obstacles, steps_left};
 
 /// How long a wait continues while no endpoint responds. It is long enough for a node to restart.
-const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long `rdb dev` may take to notice a removal.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -268,7 +268,7 @@ async fn follow<C: AdminCommand>(
 }
 
 /// Fails if every endpoint that responds is at fault, because its overview may never change.
-async fn check_endpoints(client: &Client) -> Result<(), CommandError> {
+pub(crate) async fn check_endpoints(client: &Client) -> Result<(), CommandError> {
     let is_at_fault = |(seen, diagnostics): (Seen, Diagnostics)| {
         let name = seen.status.ok()?.node;
         Some(diagnostics.stalls.iter().any(|stall| stall.at_fault && stall.node == name))

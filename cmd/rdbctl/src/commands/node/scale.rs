@@ -13,7 +13,7 @@ use client::cluster::{AdminOp, Node, NodeState, Overview, Plan};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::progress::steps_left;
-use crate::admin::unfinished;
+use crate::admin::{NO_RESPONSE_TIMEOUT, check_endpoints, unfinished};
 use crate::commands::status::report;
 use crate::context::Connection;
 use crate::error::{CommandError, RequestKind, read_error, usage};
@@ -151,7 +151,13 @@ async fn converge(
     let started = Instant::now();
     let mut progress = output::progress(connection.verbosity);
     let mut last_plan = Plan::default();
+    let mut checked_at = Instant::now();
     loop {
+        if checked_at.elapsed() > NO_RESPONSE_TIMEOUT {
+            check_hung_nodes(&connection.client, args, phase).await?;
+            checked_at = Instant::now();
+        }
+
         let reason = match round(&connection.client, args, phase, &mut last_plan).await {
             Ok(None) => return Ok(()),
             Ok(Some(reason)) => escape_field(&reason),
@@ -169,6 +175,25 @@ async fn converge(
         progress.update(&reason);
         sleep(ROUND_INTERVAL).await;
     }
+}
+
+/// Fails if the command waits for a node that is at fault, which may never act or stop.
+async fn check_hung_nodes(
+    client: &Client,
+    args: &ScaleArgs,
+    phase: Phase,
+) -> Result<(), CommandError> {
+    check_endpoints(client).await?;
+    if phase == Phase::Prepare {
+        return Ok(());
+    }
+
+    let report = report::fetch(client, client.diagnose().await).await;
+    let hung = report.stalls.iter().find(|stall| stall.at_fault && args.is_surplus(&stall.node));
+    hung.map_or(Ok(()), |stall| {
+        let name = escape_field(&stall.node);
+        Err(unfinished(&format!("{name} is stalled and does not stop, so kill its process")))
+    })
 }
 
 /// Submits the operations that are due, and returns what is left to wait for. It submits all drains
