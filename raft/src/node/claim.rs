@@ -9,7 +9,7 @@ use crate::host::clock::Entropy;
 use crate::identity::generations::Generations;
 use crate::identity::{Identity, IdentityError, rejoin};
 use crate::node::Options;
-use crate::node::clean_stop::CleanStop;
+use crate::node::last_check::LastCheck;
 
 /// Exclusive ownership of a data directory. It is taken before anything else, so that a second
 /// process reports the first one and not a port that is in use.
@@ -18,7 +18,7 @@ pub struct Claim {
     pub(crate) identity: Identity,
     pub(crate) generations: Generations,
     pub(crate) former_cluster: Option<ClusterId>,
-    pub(crate) clean_stop: Option<CleanStop>,
+    pub(crate) last_check: Option<LastCheck>,
     pub(crate) lock: DirectoryLock,
 }
 
@@ -27,7 +27,7 @@ impl Claim {
     pub fn take(options: Options, entropy: &dyn Entropy) -> Result<Self, StartError> {
         std::fs::create_dir_all(&options.data).or_fault("create data directory", &options.data)?;
         let lock = DirectoryLock::take(&options.data)?;
-        let clean_stop = CleanStop::take(&options.data)?;
+        let last_check = LastCheck::take(&options.data)?;
         let new_incarnation = || Incarnation(entropy.id());
         let former_cluster = rejoin::resume(&options.data, &options.name, new_incarnation)?;
         let identity = Identity::load_or_create(&options.data, &options.name, new_incarnation)?;
@@ -38,7 +38,7 @@ impl Claim {
             return Err(StartError::Occupied(options.data));
         }
         let generations = Generations::load(&options.data, entropy.number())?;
-        Ok(Self { options, identity, generations, former_cluster, clean_stop, lock })
+        Ok(Self { options, identity, generations, former_cluster, last_check, lock })
     }
 }
 

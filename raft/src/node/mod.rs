@@ -3,12 +3,12 @@
 //! The [`supervisor`](crate::supervisor) starts and stops those tasks.
 
 pub mod claim;
-pub(crate) mod clean_stop;
 pub mod divergence;
 mod etcd_stores;
 mod faults;
 mod foreign;
 pub(crate) mod kept_files;
+pub(crate) mod last_check;
 mod metrics;
 pub mod options;
 pub(crate) mod repairs;
@@ -42,9 +42,9 @@ use disk::{DirectoryLock, Fault};
 use state::MetaView;
 
 use self::claim::{Claim, StartError};
-use self::clean_stop::CleanStop;
 use self::faults::Faults;
 use self::foreign::ForeignNodes;
+use self::last_check::LastCheck;
 use self::slowness::Slowness;
 use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
@@ -89,7 +89,7 @@ pub struct Node {
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
     /// The record of the last stop, if that was clean.
-    pub(crate) clean_stop: Option<CleanStop>,
+    pub(crate) last_check: Option<LastCheck>,
     /// The wall time at which the last complete check of the open data began.
     pub(crate) checked_ms: AtomicU64,
     /// Finds the group that a message is for.
@@ -122,7 +122,7 @@ pub struct Node {
 impl Node {
     /// Creates a node on its claimed directory. Starts no tasks.
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
-        let Claim { options, identity, generations, former_cluster, clean_stop, lock } = claim;
+        let Claim { options, identity, generations, former_cluster, last_check, lock } = claim;
         let data = options.data.clone();
         let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
@@ -147,7 +147,7 @@ impl Node {
             slowness: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
-            clean_stop,
+            last_check,
             checked_ms: AtomicU64::new(0),
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),

@@ -9,7 +9,7 @@
 //! # Invariants
 //!
 //! * S1: all data that a node serves was verified within the window: when it was opened, by a
-//!   pass, or before a [clean stop](super::clean_stop).
+//!   pass, or before a [clean stop](super::last_check).
 //!
 //! # Limits
 //!

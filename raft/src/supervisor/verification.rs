@@ -13,7 +13,7 @@ use disk::{Fault, device, pages};
 
 use crate::host::storage::{LOG_FOLDER, blocking, state_folders};
 use crate::node::Node;
-use crate::node::clean_stop::CleanStop;
+use crate::node::last_check::LastCheck;
 use crate::node::repairs::Part;
 use crate::repair;
 
@@ -61,11 +61,11 @@ async fn bypass_page_cache(node: &Node) -> Result<(), Fault> {
     Ok(())
 }
 
-async fn usable_record(node: &Node) -> Result<CleanStop, &'static str> {
+async fn usable_record(node: &Node) -> Result<LastCheck, &'static str> {
     if node.options.storage.always_verify {
         return Err("storage.always_verify is set");
     }
-    let record = node.clean_stop.clone().ok_or("no clean stop is recorded")?;
+    let record = node.last_check.clone().ok_or("no clean stop is recorded")?;
 
     let data = node.options.data.clone();
     let boot_id = node.machine.clone();
@@ -86,7 +86,7 @@ pub(super) async fn record_stop(node: &Node, groups: BTreeSet<GroupId>) {
     let data = node.options.data.clone();
     let boot_id = node.machine.clone();
     let checked_ms = node.checked_ms.load(Ordering::Relaxed);
-    let written = blocking(move || CleanStop::write(&data, boot_id, checked_ms, groups)).await;
+    let written = blocking(move || LastCheck::write(&data, boot_id, checked_ms, groups)).await;
     if let Err(fault) = written {
         tracing::warn!(%fault, "cannot record the clean stop; the next start verifies all data");
     }

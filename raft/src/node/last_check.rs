@@ -32,7 +32,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// What a node knew about its files when it stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CleanStop {
+pub(crate) struct LastCheck {
     release: String,
     boot_id: String,
     /// When the last complete check began, in milliseconds since the Unix epoch.
@@ -53,7 +53,7 @@ struct FileStamp {
     ctime: (i64, i64),
 }
 
-impl CleanStop {
+impl LastCheck {
     /// Writes the record. The log and the states must be closed.
     pub(crate) fn write(
         data: &Path,
@@ -148,7 +148,7 @@ mod tests {
             fs::write(file, "old").unwrap();
         }
         std::thread::sleep(5 * TICK);
-        CleanStop::write(data.path(), "boot".to_owned(), 1_000, [GroupId(1)].into()).unwrap();
+        LastCheck::write(data.path(), "boot".to_owned(), 1_000, [GroupId(1)].into()).unwrap();
         data
     }
 
@@ -156,16 +156,16 @@ mod tests {
     fn a_record_serves_one_start_of_the_same_release_and_boot_within_half_of_the_window() {
         let data = stopped();
         fs::write(data.path().join("state/1/lock.mdb"), "a reader").unwrap();
-        let record = CleanStop::take(data.path()).unwrap().unwrap();
-        assert!(CleanStop::take(data.path()).unwrap().is_none());
+        let record = LastCheck::take(data.path()).unwrap().unwrap();
+        assert!(LastCheck::take(data.path()).unwrap().is_none());
 
-        let holds = |record: &CleanStop, boot_id, now_ms| {
+        let holds = |record: &LastCheck, boot_id, now_ms| {
             record.reason_to_verify(data.path(), boot_id, now_ms, WINDOW).is_none()
         };
         let at = |now_ms| holds(&record, "boot", now_ms);
         assert_eq!([999, 1_000, 5_999, 6_000].map(at), [false, true, true, false]);
         assert!(!holds(&record, "another boot", 1_000));
-        assert!(!holds(&CleanStop { release: "0.0.1".to_owned(), ..record }, "boot", 1_000));
+        assert!(!holds(&LastCheck { release: "0.0.1".to_owned(), ..record }, "boot", 1_000));
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
             for file in [STATE, LOG] {
                 let data = stopped();
                 change(&data.path().join(file)).unwrap();
-                let record = CleanStop::take(data.path()).unwrap().unwrap();
+                let record = LastCheck::take(data.path()).unwrap().unwrap();
                 let reason = record.reason_to_verify(data.path(), "boot", 1_000, WINDOW);
                 assert_eq!(reason, Some("files have changed since the stop"));
             }
@@ -195,7 +195,7 @@ mod tests {
         let data = stopped();
         let path = data.path().join(FILE);
         fs::write(&path, fs::read_to_string(&path).unwrap().replace("1000", "9000")).unwrap();
-        assert!(CleanStop::take(data.path()).unwrap().is_none());
+        assert!(LastCheck::take(data.path()).unwrap().is_none());
         assert!(!path.exists());
     }
 }
