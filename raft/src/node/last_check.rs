@@ -1,9 +1,10 @@
-//! Records a clean stop, so that the next start need not verify the states again.
+//! Records the last check of the states, so that the next start need not repeat it.
 //!
-//! Files that nothing has touched since, on a machine that has not rebooted, are as trustworthy as
-//! they were before the stop. The [scrubber](super::scrubber) verifies them within its window.
+//! On a machine that has not rebooted, a state is as trustworthy after its process has ended as it
+//! was before, because every commit is atomic. The [scrubber](super::scrubber) keeps checking it.
 //!
-//! Each start removes the record before it writes, so no record exists after a crash.
+//! A running node keeps a record for a start after a kill, and replaces it when it stops. Each
+//! start removes the record before it writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,9 +19,11 @@ use api::GroupId;
 use disk::environment::LOCK_FILE;
 use disk::fault::OrFault;
 use disk::{Fault, file, sealed};
+use state::MARKER_FILE;
 
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
+/// Release 0.5.0 removes a file of this name, so no record outlasts a run of that release.
 const FILE: &str = "clean-stop";
 
 /// Another release may check more, or migrate the data.
@@ -29,7 +32,7 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The longest tick of the kernel's clock for file times.
 const TICK: Duration = Duration::from_millis(10);
 
-/// What a node knew about its files when it stopped.
+/// What a node last knew about its files.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LastCheck {
@@ -37,10 +40,23 @@ pub(crate) struct LastCheck {
     boot_id: String,
     /// When the last complete check began, in milliseconds since the Unix epoch.
     pub(crate) checked_ms: u64,
-    /// The groups whose states were open, and closed without a fault.
+    /// The groups whose states were open, and had no fault.
     pub(crate) groups: BTreeSet<GroupId>,
-    /// The files of the log and of those states, relative to the data directory.
+    #[serde(default)]
+    pub(crate) phase: Phase,
+    /// The files that must stay unchanged, relative to the data directory.
     files: BTreeMap<PathBuf, FileStamp>,
+}
+
+/// When a record was written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Phase {
+    /// While the node ran. A start that finds such a record follows a kill.
+    Running,
+    /// After the node had closed its log and its states.
+    #[default]
+    Stopped,
 }
 
 /// Changes whenever a file is written or replaced. Unlike the mtime, the ctime cannot be set.
@@ -54,23 +70,30 @@ struct FileStamp {
 }
 
 impl LastCheck {
-    /// Writes the record. The log and the states must be closed.
+    /// Writes the record. It is void after a reboot, so it is not synced.
     pub(crate) fn write(
         data: &Path,
         boot_id: String,
         checked_ms: u64,
         groups: BTreeSet<GroupId>,
-    ) -> Result<(), Fault> {
-        let files = stamps(data, &groups).or_fault("list data files", data)?;
-        let record = Self { release: RELEASE.to_owned(), boot_id, checked_ms, groups, files };
-        let text = serde_json::to_vec_pretty(&record).map_err(io::Error::other);
+        phase: Phase,
+    ) -> io::Result<()> {
+        let files = stamps(data, &groups, phase)?;
+        let release = RELEASE.to_owned();
+        let record = Self { release, boot_id, checked_ms, groups, phase, files };
+        let text = serde_json::to_vec_pretty(&record)?;
 
         // The record must be newer than the files.
         std::thread::sleep(TICK);
-        sealed::write(&data.join(FILE), &text.or_fault("list data files", data)?)
+        fs::write(data.join(FILE), sealed::seal(&text))
     }
 
-    /// Durably removes the record. Returns it, unless it is missing or unusable.
+    /// Removes the record, if there is one.
+    pub(crate) fn remove(data: &Path) -> Result<(), Fault> {
+        file::remove_if_present(&data.join(FILE))
+    }
+
+    /// Removes the record. Returns it, unless it is missing or unusable.
     pub(crate) fn take(data: &Path) -> Result<Option<Self>, Fault> {
         let path = data.join(FILE);
         file::remove_if_present(&path.with_extension("tmp"))?;
@@ -79,8 +102,7 @@ impl LastCheck {
             metadata => FileStamp::from_metadata(&metadata.or_fault("stat file", &path)?),
         };
         let text = sealed::read(&path).ok().flatten();
-        file::remove_if_present(&path)?;
-        file::sync_directory(data)?;
+        Self::remove(data)?;
 
         // A file that is as new as the record could have changed again within the same tick.
         let record = text.and_then(|text| serde_json::from_slice::<Self>(&text).ok());
@@ -102,7 +124,7 @@ impl LastCheck {
             Some("the machine has rebooted")
         } else if age.is_none_or(|age| age >= scrub_window / 2) {
             Some("the last check is too old")
-        } else if !stamps(data, &self.groups).is_ok_and(|files| files == self.files) {
+        } else if !stamps(data, &self.groups, self.phase).is_ok_and(|files| files == self.files) {
             Some("files have changed since the stop")
         } else {
             None
@@ -117,15 +139,30 @@ impl FileStamp {
     }
 }
 
-fn stamps(data: &Path, groups: &BTreeSet<GroupId>) -> io::Result<BTreeMap<PathBuf, FileStamp>> {
+/// Stamps the files that do not change from this phase on. While a node runs, those are only the
+/// markers of its states, which reveal a copy of the directory.
+fn stamps(
+    data: &Path,
+    groups: &BTreeSet<GroupId>,
+    phase: Phase,
+) -> io::Result<BTreeMap<PathBuf, FileStamp>> {
+    let is_constant = |path: &Path| match phase {
+        Phase::Running => path.ends_with(MARKER_FILE),
+        // Even a reader such as `rdb inspect` writes to the lock file.
+        Phase::Stopped => !path.ends_with(LOCK_FILE),
+    };
+
     let states = groups.iter().map(|gid| Path::new(STATE_FOLDER).join(gid.to_string()));
     let mut files = BTreeMap::new();
     for folder in states.chain([PathBuf::from(LOG_FOLDER)]) {
         for entry in fs::read_dir(data.join(&folder))? {
             let path = folder.join(entry?.file_name());
+            if !is_constant(&path) {
+                continue;
+            }
+
             let metadata = fs::metadata(data.join(&path))?;
-            // Even a reader such as `rdb inspect` writes to the lock file.
-            if metadata.is_file() && !path.ends_with(LOCK_FILE) {
+            if metadata.is_file() {
                 files.insert(path, FileStamp::from_metadata(&metadata));
             }
         }
@@ -140,15 +177,21 @@ mod tests {
     const WINDOW: Duration = Duration::from_secs(10);
     const STATE: &str = "state/1/data.mdb";
     const LOG: &str = "replication/journal";
+    const MARKER: &str = "state/1/marker";
 
     fn stopped() -> tempfile::TempDir {
+        recorded(Phase::Stopped)
+    }
+
+    fn recorded(phase: Phase) -> tempfile::TempDir {
         let data = tempfile::tempdir().unwrap();
-        for file in [STATE, LOG].map(|file| data.path().join(file)) {
+        for file in [STATE, LOG, MARKER].map(|file| data.path().join(file)) {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, "old").unwrap();
         }
         std::thread::sleep(5 * TICK);
-        LastCheck::write(data.path(), "boot".to_owned(), 1_000, [GroupId(1)].into()).unwrap();
+        LastCheck::write(data.path(), "boot".to_owned(), 1_000, [GroupId(1)].into(), phase)
+            .unwrap();
         data
     }
 
@@ -188,6 +231,22 @@ mod tests {
                 assert_eq!(reason, Some("files have changed since the stop"));
             }
         }
+    }
+
+    #[test]
+    fn the_record_of_a_running_node_allows_writes_but_no_copy() {
+        let data = recorded(Phase::Running);
+        let record = LastCheck::take(data.path()).unwrap().unwrap();
+        let holds = |data: &Path| record.reason_to_verify(data, "boot", 1_000, WINDOW).is_none();
+
+        for file in [STATE, LOG] {
+            fs::write(data.path().join(file), "new").unwrap();
+        }
+        assert!(holds(data.path()));
+        assert!(!holds(recorded(Phase::Running).path()));
+
+        fs::write(data.path().join(MARKER), "old").unwrap();
+        assert!(!holds(data.path()));
     }
 
     #[test]

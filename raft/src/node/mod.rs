@@ -21,7 +21,7 @@ mod stalls;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -88,10 +88,11 @@ pub struct Node {
     pub(crate) slowness: Mutex<Slowness>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
-    /// The record of the last stop, if that was clean.
+    /// The record that the last process has left.
     pub(crate) last_check: Option<LastCheck>,
-    /// The wall time at which the last complete check of the open data began.
-    pub(crate) checked_ms: AtomicU64,
+    /// The wall time at which the last complete check of the open data began. After a kill, there
+    /// is none until the scrubber has finished a pass.
+    pub(crate) checked_ms: watch::Sender<Option<u64>>,
     /// Finds the group that a message is for.
     pub groups: Arc<GroupRegistry>,
     pub(crate) reason: watch::Sender<String>,
@@ -148,7 +149,7 @@ impl Node {
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
             last_check,
-            checked_ms: AtomicU64::new(0),
+            checked_ms: watch::Sender::default(),
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
             behind: Mutex::default(),

@@ -145,6 +145,11 @@ impl Repairs {
         self.records.lock().iter().any(|record| record.is_pending(part))
     }
 
+    /// Whether the repair of any part has not finished.
+    pub(crate) fn has_pending(&self) -> bool {
+        self.records.lock().iter().any(|record| !record.finished)
+    }
+
     /// Returns what the operator should know.
     pub(super) fn report(&self, now_ms: u64) -> Vec<Repair> {
         let records = self.records.lock();

@@ -2,21 +2,21 @@
 //!
 //! One task per node rereads everything in a loop: the log, then each group's state and snapshots.
 //! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over a part of the
-//! scrub window. Damage is a storage fault, which [`faults`](super::faults) handles.
+//! scrub window. Only the first pass after a kill runs without pauses, because damage may have
+//! caused the crash. Damage is a storage fault, which [`faults`](super::faults) handles.
 //!
 //! A pass reads the device, because the page cache would hide its damage until the next reboot.
 //!
 //! # Invariants
 //!
 //! * S1: all data that a node serves was verified within the window: when it was opened, by a
-//!   pass, or before a [clean stop](super::last_check).
+//!   pass, or by an [earlier process](super::last_check).
 //!
 //! # Limits
 //!
 //! One step runs at a time, on the blocking pool.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::GroupId;
@@ -30,7 +30,7 @@ use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use crate::node::Node;
 
 /// The last complete pass began up to two passes ago. With this many in a window, that is recent
-/// enough for a clean restart, unless the steps themselves take a twentieth of the window.
+/// enough for a restart, unless the steps themselves take a twentieth of the window.
 const PASSES_PER_WINDOW: u32 = 5;
 
 /// The minimum pause between two steps, however short the window is.
@@ -49,7 +49,6 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
         let started_ms = node.wall_ms();
         let Some(()) = pass(&node, &cluster, &wal).await else { return };
 
-        node.checked_ms.store(started_ms, Ordering::Relaxed);
         let rows = {
             let mut metrics = node.scrubbed.lock();
             metrics.last_pass_ms = Some(node.wall_ms());
@@ -57,6 +56,7 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
             metrics.rows - before
         };
         tracing::info!(rows, seconds = started.elapsed().as_secs(), "scrub pass finished");
+        node.checked_ms.send_replace(Some(started_ms));
 
         // A pass skips empty shards, so it may end long before its time.
         sleep_until(started + node.options.storage.scrub_window / PASSES_PER_WINDOW).await;
@@ -79,7 +79,9 @@ async fn warn_without_direct_io(node: &Node) {
 
 /// Verifies everything once. Returns `None` after a fault.
 async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
-    let mut pacer = Pacer { window: node.options.storage.scrub_window, cluster, wal, pause: None };
+    let is_urgent = node.checked_ms.borrow().is_none();
+    let window = if is_urgent { Duration::ZERO } else { node.options.storage.scrub_window };
+    let mut pacer = Pacer { window, cluster, wal, pause: None };
 
     let may_repair = node.options.storage.auto_repair;
     let mut pass = if may_repair { LogPass::repairing() } else { LogPass::default() };

@@ -29,6 +29,7 @@ use crate::campaign::{failover, idle, survey, transfer};
 use crate::group::view::{Cluster, View};
 use crate::identity::Adopted;
 use crate::membership::{bootstrap, gossip};
+use crate::node::last_check::Phase;
 use crate::node::repairs::Part;
 use crate::node::{Fatal, Node, kept_files, scrubber, sizes};
 use crate::progress::{self, probes};
@@ -80,9 +81,7 @@ impl Node {
         };
         self.tasks.wait().await;
 
-        if let Some(groups) = closed {
-            verification::record_stop(self, groups).await;
-        }
+        verification::record(self, closed, Phase::Stopped).await;
     }
 
     /// Runs a task until the node stops.
@@ -210,6 +209,7 @@ impl Node {
         self.spawn(idle::run(cluster(), self.options.timers));
         self.spawn(progress::run(node(), cluster(), opened.wal.clone()));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
+        self.spawn(verification::keep_record(node(), cluster()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
         if self.options.storage.auto_repair {
             self.spawn(node().close_overgrown(cluster()));

@@ -1,36 +1,41 @@
-//! Decides which states a start verifies, and records a stop after which the next one need not.
+//! Decides which states a start verifies, and records the checks that spare the next one.
 //!
 //! After a fault, the page cache may hide damage on the disk, or have writes that never reached it.
 //! Such a start verifies what the device has.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use api::GroupId;
 use disk::environment::DATA_FILE;
 use disk::{Fault, device, pages};
 
+use crate::group::view::Cluster;
 use crate::host::storage::{LOG_FOLDER, blocking, state_folders};
 use crate::node::Node;
-use crate::node::last_check::LastCheck;
+use crate::node::last_check::{LastCheck, Phase};
 use crate::node::repairs::Part;
 use crate::repair;
 
 /// Returns the groups whose states are still verified. Call this before any file is opened.
 pub(super) async fn verified_groups(node: &Node) -> BTreeSet<GroupId> {
-    match usable_record(node).await {
-        Ok(record) => {
-            let groups = record.groups.len();
-            tracing::info!(groups, "the last stop was clean; its groups open without a check");
-            node.checked_ms.store(record.checked_ms, Ordering::Relaxed);
-            record.groups
+    let faults = Arc::clone(&node.faults);
+    let follows_fault = blocking(move || faults.take_earlier_failure()).await;
+
+    match usable_record(node, follows_fault).await {
+        Ok(LastCheck { phase: Phase::Stopped, groups, checked_ms, .. }) => {
+            tracing::info!("the last stop was clean; the states open without a check");
+            node.checked_ms.send_replace(Some(checked_ms));
+            groups
+        }
+        Ok(LastCheck { phase: Phase::Running, groups, .. }) => {
+            tracing::info!("the last process was killed; verifying the states in the background");
+            groups
         }
         Err(why) => {
             tracing::info!(why, "verifying all data");
-            node.checked_ms.store(node.wall_ms(), Ordering::Relaxed);
-            let faults = Arc::clone(&node.faults);
-            let follows_fault = blocking(move || faults.take_earlier_failure()).await;
+            node.checked_ms.send_replace(Some(node.wall_ms()));
             if (follows_fault || node.options.storage.always_verify)
                 && let Err(fault) = bypass_page_cache(node).await
             {
@@ -61,11 +66,14 @@ async fn bypass_page_cache(node: &Node) -> Result<(), Fault> {
     Ok(())
 }
 
-async fn usable_record(node: &Node) -> Result<LastCheck, &'static str> {
+async fn usable_record(node: &Node, follows_fault: bool) -> Result<LastCheck, &'static str> {
     if node.options.storage.always_verify {
         return Err("storage.always_verify is set");
     }
-    let record = node.last_check.clone().ok_or("no clean stop is recorded")?;
+    if follows_fault || node.faults.repairs.has_pending() {
+        return Err("the last process had a fault");
+    }
+    let record = node.last_check.clone().ok_or("no finished check is recorded")?;
 
     let data = node.options.data.clone();
     let boot_id = node.machine.clone();
@@ -77,17 +85,42 @@ async fn usable_record(node: &Node) -> Result<LastCheck, &'static str> {
     .await
 }
 
-/// Records that the log and these groups were closed cleanly.
-pub(super) async fn record_stop(node: &Node, groups: BTreeSet<GroupId>) {
-    if node.options.storage.always_verify || node.faults.has_failed() {
+/// Keeps the record current while the node runs, for a start after a kill.
+pub(super) async fn keep_record(node: Arc<Node>, cluster: Arc<Cluster>) {
+    let mut views = cluster.subscribe();
+    let mut checks = node.checked_ms.subscribe();
+    let mut recorded = None;
+
+    loop {
+        let groups = BTreeSet::from_iter(cluster.view().groups.keys().copied());
+        let current = Some((*checks.borrow_and_update(), groups.clone()));
+        if recorded != current {
+            record(&node, Some(groups), Phase::Running).await;
+            recorded = current;
+        }
+
+        tokio::select! {
+            biased;
+            _ = checks.changed() => {}
+            _ = views.changed() => {}
+        }
+    }
+}
+
+/// Records that these groups need no check at the next start. Without any, removes the record.
+pub(super) async fn record(node: &Node, groups: Option<BTreeSet<GroupId>>, phase: Phase) {
+    if node.options.storage.always_verify {
         return;
     }
 
     let data = node.options.data.clone();
     let boot_id = node.machine.clone();
-    let checked_ms = node.checked_ms.load(Ordering::Relaxed);
-    let written = blocking(move || LastCheck::write(&data, boot_id, checked_ms, groups)).await;
-    if let Err(fault) = written {
-        tracing::warn!(%fault, "cannot record the clean stop; the next start verifies all data");
+    let checked_ms = node.checked_ms.borrow().filter(|_| !node.faults.has_failed());
+    let write = move || match checked_ms.zip(groups) {
+        Some((checked_ms, groups)) => LastCheck::write(&data, boot_id, checked_ms, groups, phase),
+        None => LastCheck::remove(&data).map_err(io::Error::from),
+    };
+    if let Err(error) = blocking(write).await {
+        tracing::warn!(%error, "cannot record the last check; the next start may verify all data");
     }
 }

@@ -16,6 +16,9 @@ use disk::environment::{DATA_FILE, LOCK_FILE};
 use disk::fault::OrFault;
 use disk::file::{remove_if_present, sync_directory};
 
+/// The name of the marker file, which does not change while the state is open.
+pub const MARKER_FILE: &str = "marker";
+
 /// One group's directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Folder {
@@ -51,7 +54,7 @@ impl Folder {
 
     /// The marker file.
     pub(crate) fn marker(&self) -> PathBuf {
-        self.path.join("marker")
+        self.path.join(MARKER_FILE)
     }
 
     /// The directory in which snapshots are received.

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use crate::Node;
+use crate::node::{LAST_CHECK_FILE, Node};
 
 /// The size of a file system's block, and of an LMDB page.
 pub const BLOCK_BYTES: usize = 4096;
@@ -110,10 +110,13 @@ impl LoopDisk {
         assert!(written.is_err(), "the device still writes; put TMPDIR on ext4");
     }
 
-    /// Mounts the disk again, which empties its page cache. The node must be stopped.
+    /// Empties the disk's page cache and voids the last check, as a reboot does. The node must be
+    /// stopped.
     pub fn remount(&self) {
         self.run("umount disk; chattr -i image; mount -o loop image disk");
-        let _absent = fs::remove_file(self.path("probe"));
+        for file in [self.path("probe"), self.data.join(LAST_CHECK_FILE)] {
+            let _absent = fs::remove_file(file);
+        }
     }
 
     fn run(&self, script: &str) {

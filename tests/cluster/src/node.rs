@@ -22,6 +22,9 @@ use crate::response::Reply;
 const KILL_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(60);
 
+/// The file that lets a start skip the check of the states.
+pub const LAST_CHECK_FILE: &str = "clean-stop";
+
 /// One node of a cluster, running or not.
 #[derive(Debug)]
 pub struct Node {
@@ -142,6 +145,11 @@ impl Node {
 
         copy_directory(&self.data, to).expect("copy the data directory of a paused node");
         self.resume();
+    }
+
+    /// Makes the next start verify all data, as a reboot does. The node must be stopped.
+    pub fn forget_last_check(&self) {
+        let _absent = fs::remove_file(self.data.join(LAST_CHECK_FILE));
     }
 
     /// Starts it as dev.json says, and does not wait for it.

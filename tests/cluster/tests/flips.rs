@@ -1,13 +1,15 @@
 //! Tests that a node without `storage.auto_repair` detects flipped bits in its files, and stops.
 
+use std::fs;
 use std::time::{Duration, Instant};
 
 use tests::bulk::Bulk;
 use tests::damage::{flip, flip_page_numbers, group_of, positions};
 use tests::deadline::until;
+use tests::node::LAST_CHECK_FILE;
 use tests::replicas::wait_for_checkpoints;
 use tests::scrape::scrape;
-use tests::{Cluster, Command, Options};
+use tests::{Cluster, Command, Node, Options};
 
 const READY_MAX: Duration = Duration::from_secs(30);
 const EXIT_MAX: Duration = Duration::from_secs(60);
@@ -83,7 +85,7 @@ async fn a_bit_flipped_under_a_running_node_is_found_within_the_window() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_start_after_a_clean_stop_leaves_its_checks_to_the_scrubber() {
+async fn a_start_after_a_clean_stop_or_a_single_kill_leaves_its_checks_to_the_scrubber() {
     let cluster = Cluster::start_with(without_repair().nodes(3)).await;
     let node = cluster.node(2);
     node.client.ok(&Command::put_key("rows", "kept", "value")).await;
@@ -103,10 +105,65 @@ async fn only_a_start_after_a_clean_stop_leaves_its_checks_to_the_scrubber() {
 
     node.terminate();
     starts_with("the last stop was clean", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+    wait_for_recorded_check(node).await;
+    for _ in 0..2 {
+        node.kill();
+        starts_with("the last process was killed", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+        wait_for_recorded_check(node).await;
+        let passes = scrape(node).await.value("rdb_scrub_passes_total");
+        assert!(passes >= 1.0, "a check is recorded before the first pass has ended");
+    }
+
+    // So a second crash during that pass leaves no record.
     node.kill();
-    starts_with("no clean stop is recorded", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+    node.forget_last_check();
+    starts_with("no finished check is recorded", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+
+    wait_for_recorded_check(node).await;
+    node.kill();
+    fs::write(node.data.join("faulted"), "").unwrap();
+    starts_with("the last process had a fault", "RDB_STORAGE_ALWAYS_VERIFY=false").await;
+
     node.terminate();
     starts_with("storage.always_verify is set", "RDB_STORAGE_ALWAYS_VERIFY=true").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_is_repaired_soon_after_a_kill() {
+    let cluster = Cluster::start_with(Options::default().nodes(3)).await;
+    let marker = "a value that nobody reads any more ".repeat(4);
+    let node = cluster.node(2);
+    node.client.ok(&Command::put_key("rows", "marked", &marker)).await;
+    cluster.wait_caught_up(READY_MAX).await;
+    wait_for_checkpoints(node).await;
+    let data = node.state(group_of(node, &marker)).join("data.mdb");
+    wait_for_recorded_check(node).await;
+
+    node.kill();
+    for at in positions(&data, &marker) {
+        flip(&data, at);
+    }
+    node.start();
+
+    // A pass at the usual pace would take hours.
+    until("the repair", FOUND_MAX, async || {
+        if node.log().contains("repaired damage to the state") { Ok(()) } else { Err(node.log()) }
+    })
+    .await;
+    assert!(node.log().contains("the last process was killed"), "{}", node.log());
+    node.wait_ready(READY_MAX).await;
+    let shown = node.client.ok(&Command::get_key("rows", "marked")).await.triple();
+    assert_eq!(shown.value, marker);
+}
+
+/// Waits until the node has recorded a check of all its states.
+async fn wait_for_recorded_check(node: &Node) {
+    let groups = node.status().await.unwrap().groups.len();
+    until("the record of a check", READY_MAX, async || {
+        let record = fs::read_to_string(node.data.join(LAST_CHECK_FILE)).unwrap_or_default();
+        if record.matches("/marker").count() == groups { Ok(()) } else { Err(record) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

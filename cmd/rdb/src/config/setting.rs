@@ -211,8 +211,9 @@ settings! {
         "Replace a damaged log, state or snapshot with a good copy, instead of exiting with code \
          20. The third damage within 24 hours still stops the node.";
     STORAGE_ALWAYS_VERIFY: "storage" "always_verify", Kind::Switch, Some("false"), "",
-        "Verify the states at every start. Without it, a node that was stopped cleanly serves at \
-         once if its files are unchanged and were verified within half of storage.scrub_window.";
+        "Verify the states at every start. Without it, a node that was stopped or killed serves \
+         at once if its machine has not rebooted, and its states were verified within half of \
+         storage.scrub_window.";
     STORAGE_SCRUB_WINDOW: "storage" "scrub_window", Kind::Duration, Some("24h"), "",
         "Period within which a running node rereads and verifies all of its data, from 1s to 720h.";
 

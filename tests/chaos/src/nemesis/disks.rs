@@ -142,6 +142,8 @@ impl Testbed {
         let mut bytes = fs::read(&data).map_err(|error| error.to_string())?;
         bytes.iter_mut().skip(META_PAGES_BYTES).for_each(|byte| *byte = !*byte);
         fs::write(&data, bytes).map_err(|error| error.to_string())?;
+        // Unchecked, these pages could crash the node, and nothing here would start it again.
+        member.node.forget_last_check();
 
         member.start(&self.sandbox);
         self.until_ready_again(n).await?;
