@@ -22,7 +22,9 @@ const BREAK_MAX: Duration = Duration::from_secs(20);
 /// The free space on a full disk: below the node's reserve, but enough to keep running.
 const LEFT_BYTES: u64 = 40 << 20;
 /// The maximum number of attempts to allocate the remaining space.
-const FILLED_MAX: usize = 20;
+const FILLED_MAX: usize = 200;
+/// An attempt that finds the disk full is undone, so a large one would waste seconds.
+const FILLED_BYTES_MAX: u64 = 16 << 20;
 const NOTICED_MAX: Duration = Duration::from_secs(5);
 /// How long a node with a full disk may reject writes while all others have free space.
 const WRITES_MAX: Duration = Duration::from_secs(10);
@@ -171,7 +173,7 @@ impl Filler {
         for _ in 0..FILLED_MAX {
             let space = statvfs(disk).map_err(|error| describe(&error))?;
             let free = space.blocks_available() * space.fragment_size();
-            let take = i64::try_from(free.saturating_sub(left)).unwrap_or(i64::MAX);
+            let take = free.saturating_sub(left).min(FILLED_BYTES_MAX).cast_signed();
             if take == 0 {
                 break;
             }
