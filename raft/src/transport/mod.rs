@@ -11,6 +11,7 @@
 pub(crate) mod blockage;
 pub mod contact;
 pub mod exchange;
+mod frames;
 mod introduction;
 pub mod known_ips;
 pub mod latency;

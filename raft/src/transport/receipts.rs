@@ -13,9 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 use crate::transport::BoxStream;
-
-const PREFACE_BYTES: usize = 24;
-const HEADER_BYTES: usize = 9;
+use crate::transport::frames::{FramePosition, HEADER_BYTES};
 
 /// A frame with the length 0, the type 0xf1, no flags and no stream.
 const RECEIPT: &[u8; HEADER_BYTES] = &[0, 0, 0, 0xf1, 0, 0, 0, 0, 0];
@@ -23,7 +21,8 @@ const RECEIPT: &[u8; HEADER_BYTES] = &[0, 0, 0, 0xf1, 0, 0, 0, 0, 0];
 /// How long bytes may keep arriving without a reply. Pings and responses make a receipt needless.
 const RECEIPT_AFTER: Duration = Duration::from_millis(500);
 
-/// An HTTP/2 connection that inserts receipts between the frames that are written to it.
+/// An HTTP/2 connection that inserts receipts between the frames that are written to it. The
+/// headers of calls between nodes fit into one frame, so a receipt may follow any frame.
 pub(super) struct Receipts {
     stream: BoxStream,
     written: FramePosition,
@@ -36,8 +35,7 @@ pub(super) struct Receipts {
 impl Receipts {
     /// Wraps a new connection that this node has dialed.
     pub(super) fn dialed(stream: BoxStream) -> Self {
-        let written = FramePosition { payload_left: PREFACE_BYTES, header: Vec::new() };
-        Self { written, ..Self::accepted(stream) }
+        Self { written: FramePosition::before_preface(), ..Self::accepted(stream) }
     }
 
     /// Wraps a new connection that this node has accepted.
@@ -114,36 +112,6 @@ impl AsyncWrite for Receipts {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
-
-/// A position in a sequence of frames. The headers of calls between nodes fit into one frame, so a
-/// receipt may follow any frame.
-#[derive(Default)]
-struct FramePosition {
-    payload_left: usize,
-    /// The start of the next frame's header.
-    header: Vec<u8>,
-}
-
-impl FramePosition {
-    fn is_between_frames(&self) -> bool {
-        self.payload_left == 0 && self.header.is_empty()
-    }
-
-    fn advance(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() {
-            let (payload, rest) = bytes.split_at(self.payload_left.min(bytes.len()));
-            self.payload_left -= payload.len();
-
-            let (header, rest) = rest.split_at(rest.len().min(HEADER_BYTES - self.header.len()));
-            self.header.extend_from_slice(header);
-            if let [high, middle, low, _, _, _, _, _, _] = *self.header {
-                self.payload_left = u32::from_be_bytes([0, high, middle, low]) as usize;
-                self.header.clear();
-            }
-            bytes = rest;
-        }
     }
 }
 
