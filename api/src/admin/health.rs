@@ -39,7 +39,7 @@ use crate::cluster::{GroupState, WarningCode};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
     /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
-    /// `slow_leader`, `certificate`, `quota`, `too_few_zones`, `zones_pending`,
+    /// `slow_link`, `slow_leader`, `certificate`, `quota`, `too_few_zones`, `zones_pending`,
     /// `leader_zone_empty`, `spare_nodes`, `unused_group` or `upgrade_open`.
     pub code: String,
     /// What the operator should know.

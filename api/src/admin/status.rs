@@ -136,7 +136,11 @@ pub struct Diagnostics {
     /// How long a sync of the node's log takes, if all recent ones took 250 ms or more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_sync_ms: Option<u64>,
-    /// Whether the node has yielded a group in the last ten minutes, because its writes timed out.
+    /// The bytes per second of each link to this node that was saturated and slow in the last ten
+    /// minutes, by the name of the sender.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub slow_links: BTreeMap<String, u64>,
+    /// Whether the node avoids leading, because its writes timed out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_resigned: bool,
     /// The damage that the node has found in the last 24 hours, and any that it still repairs.

@@ -70,6 +70,9 @@ impl Node {
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
         for (id, member) in view.topology.members() {
+            if let Some(speed) = self.peers.traffic(&member.name).slow_link() {
+                diagnostics.slow_links.insert(member.name.clone(), speed);
+            }
             if let Some(measured) = cluster.latency(id) {
                 let latency = PeerLatency::new(measured.round_trip, measured.clock_offset_ms);
                 diagnostics.peers.insert(member.name.clone(), latency);

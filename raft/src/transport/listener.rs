@@ -21,6 +21,7 @@ use api::limits::GROUPS_MAX;
 use runtime::throttle::Throttle;
 
 use crate::transport::peers::{DEPTH_MAX, Peers};
+use crate::transport::frames::FramePosition;
 use crate::transport::receipts::Receipts;
 use crate::transport::watchdog::{ACCEPTOR_PING_INTERVAL, PING_TIMEOUT, Watchdog};
 use crate::transport::{BoxStream, Connection, Incoming, PeerName, Transport};
@@ -124,7 +125,8 @@ async fn admit(
     let remote = incoming.remote();
     match incoming.handshake().await {
         Ok(accepted) => {
-            let stream = peers.traffic(&accepted.name).count(accepted.stream);
+            let traffic = peers.traffic(&accepted.name);
+            let stream = traffic.count(accepted.stream, FramePosition::before_preface());
             let stream = Box::new(Receipts::accepted(Box::new(Watchdog::accepted(stream))));
             let stream = PeerStream {
                 stream,

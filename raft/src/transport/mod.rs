@@ -15,6 +15,7 @@ mod frames;
 mod introduction;
 pub mod known_ips;
 pub mod latency;
+mod link_speed;
 pub mod listener;
 pub mod peers;
 mod receipts;

@@ -21,6 +21,7 @@ use api::wire::peer::NodeIp;
 
 use crate::transport::blockage::Blockage;
 use crate::transport::contact::Contact;
+use crate::transport::frames::FramePosition;
 use crate::transport::receipts::Receipts;
 use crate::transport::traffic::Traffic;
 use crate::transport::upgrade::Upgrade;
@@ -202,7 +203,8 @@ impl Dialer {
             return Err(io::ErrorKind::NotFound.into());
         }
         let dials = addresses.iter().map(|address| self.transport.dial(&self.name, address));
-        Ok(self.traffic.count(futures::future::select_ok(dials).await?.0))
+        let (stream, _) = futures::future::select_ok(dials).await?;
+        Ok(self.traffic.count(stream, FramePosition::default()))
     }
 
     /// Opens a connection for HTTP/2, and reports its failures to `blockage`.

@@ -1,17 +1,25 @@
-//! Measures the traffic with one peer, for metrics.
+//! Measures the traffic with one peer, for metrics and status.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
 
 use api::NodeId;
 use api::metrics::PeerTraffic;
 use runtime::meter::{Counter, DurationHistogram};
 
 use crate::transport::BoxStream;
+use crate::transport::frames::FramePosition;
+use crate::transport::link_speed::LinkSpeed;
+
+/// A slow link is reported for this long, because its load ends when its leader yields.
+const SLOW_LINK_REMEMBERED: Duration = Duration::from_secs(600);
 
 /// The meters of all connections to and from one peer.
 #[derive(Default)]
@@ -20,12 +28,21 @@ pub(crate) struct Traffic {
     received: Counter,
     pub(crate) failed_hellos: Counter,
     pub(crate) round_trips: DurationHistogram,
+    /// When the link from the peer was last slow, and its bytes per second. Held only to copy them.
+    slow_link: Mutex<Option<(Instant, u64)>>,
 }
 
 impl Traffic {
-    /// Counts the bytes of a connection from now on.
-    pub(super) fn count(self: &Arc<Self>, stream: BoxStream) -> BoxStream {
-        Box::new(CountedStream { stream, traffic: Arc::clone(self) })
+    /// Counts the bytes of a new connection, whose incoming frames begin at `incoming`.
+    pub(super) fn count(self: &Arc<Self>, stream: BoxStream, incoming: FramePosition) -> BoxStream {
+        let speed = LinkSpeed::new(incoming);
+        Box::new(CountedStream { stream, traffic: Arc::clone(self), speed })
+    }
+
+    /// Returns the bytes per second of the link from the peer, if it was recently slow.
+    pub(crate) fn slow_link(&self) -> Option<u64> {
+        let (measured_at, speed) = (*self.slow_link.lock())?;
+        (measured_at.elapsed() < SLOW_LINK_REMEMBERED).then_some(speed)
     }
 
     pub(crate) fn read(&self, node: NodeId) -> PeerTraffic {
@@ -42,6 +59,7 @@ impl Traffic {
 struct CountedStream {
     stream: BoxStream,
     traffic: Arc<Traffic>,
+    speed: LinkSpeed,
 }
 
 impl CountedStream {
@@ -58,10 +76,17 @@ impl AsyncRead for CountedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        Pin::new(&mut self.stream).poll_read(context, buffer).map_ok(|()| {
-            let bytes = buffer.filled().len() - before;
-            self.traffic.received.add_many(bytes as u64);
-        })
+        if Pin::new(&mut self.stream).poll_read(context, buffer)?.is_pending() {
+            self.speed.record_pending();
+            return Poll::Pending;
+        }
+
+        let (_, bytes) = buffer.filled().split_at(before);
+        self.traffic.received.add_many(bytes.len() as u64);
+        if let Some(speed) = self.speed.record_read(bytes) {
+            *self.traffic.slow_link.lock() = Some((Instant::now(), speed));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

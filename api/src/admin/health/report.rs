@@ -99,6 +99,9 @@ pub struct Report {
     /// The milliseconds that a sync takes on each node with a slow disk.
     #[serde(skip)]
     pub slow_syncs_ms: BTreeMap<String, u64>,
+    /// The bytes per second of each slow link, by its sender and its receiver.
+    #[serde(skip)]
+    pub slow_links: BTreeMap<(String, String), u64>,
     /// The nodes that have recently yielded a group, because its writes timed out.
     #[serde(skip)]
     pub resigned: BTreeSet<String>,

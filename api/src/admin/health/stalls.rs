@@ -1,4 +1,4 @@
-//! Adds the nodes' stalls and slow disks to a report, and describes them as problems.
+//! Adds the nodes' stalls, slow disks and slow links to a report, and describes them as problems.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use super::endpoints::EndpointResponse;
 use super::problem::ClusterProblem;
 use super::quorum::spare_voters;
 use super::report::{GroupHealth, Report};
+use crate::size::approximate;
 use crate::stall::{Stage, Stall};
 
 /// A log whose sync has waited this long acknowledges no write within the default request timeout.
@@ -24,6 +25,9 @@ impl Report {
             let diagnostics = &response.diagnostics;
             self.slow_syncs_ms.extend(diagnostics.slow_sync_ms.map(|ms| (name.clone(), ms)));
             self.resigned.extend(diagnostics.has_resigned.then(|| name.clone()));
+            for (sender, speed) in &diagnostics.slow_links {
+                self.slow_links.insert((sender.clone(), name.clone()), *speed);
+            }
 
             for stall in &diagnostics.stalls {
                 // A node that has responded knows better than its peers.
@@ -101,15 +105,24 @@ pub(super) fn problems(report: &Report) -> impl Iterator<Item = ClusterProblem> 
     stalled.chain(slow)
 }
 
-/// Returns a warning for each node that was too slow to lead.
+/// Returns a warning for each slow link, and for each node that was too slow to lead.
 pub(super) fn notices(report: &Report) -> impl Iterator<Item = Notice> {
-    report.resigned.iter().map(|node| Notice {
+    let links = report.slow_links.iter().map(|((sender, receiver), speed)| Notice {
+        code: "slow_link".to_owned(),
+        message: format!(
+            "the link from {sender} to {receiver} is slow: in the last ten minutes, it was \
+             saturated at {}/s; check its bandwidth, its packet loss and its other users",
+            approximate(*speed)
+        ),
+    });
+    let leaders = report.resigned.iter().map(|node| Notice {
         code: "slow_leader".to_owned(),
         message: format!(
             "writes timed out while {node} was leading, so it avoids leading for a while; \
              check its network link and its CPU, unless the whole cluster is overloaded"
         ),
-    })
+    });
+    links.chain(leaders)
 }
 
 fn hint(stage: Stage) -> &'static str {

@@ -279,6 +279,18 @@ fn a_slow_disk_is_a_problem_without_any_stall() {
 }
 
 #[test]
+fn a_slow_link_is_named_with_both_ends() {
+    let mut cluster = Fixture::new("---", &[0, 1, 2]);
+    cluster.diagnostics.slow_links.insert("n1".to_owned(), 300 << 10);
+
+    let notice = notices(&Report::from_responses(vec![cluster.response(0)])).remove(0);
+
+    assert_eq!(notice.code, "slow_link");
+    assert!(notice.message.starts_with("the link from n1 to n0 is slow"), "{notice:?}");
+    assert!(notice.message.contains("300.0 KiB/s"), "{notice:?}");
+}
+
+#[test]
 fn an_open_upgrade_is_a_notice_with_the_earliest_time_of_any_node() {
     let response = |node_id, finishes_ms| {
         let mut cluster = Fixture::new("---", &[0, 1, 2]);
