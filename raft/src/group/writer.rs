@@ -90,6 +90,8 @@ pub struct Writer {
     /// Since when all writes that need space have been rejected. The lock is held only to read or
     /// replace it.
     out_of_space_since: Mutex<Option<Instant>>,
+    /// When a write last timed out, and how long it had waited. Locked likewise.
+    timed_out: Mutex<Option<(Instant, Duration)>>,
     /// The number of commands whose batch was rejected or got no response.
     pub(crate) failed: Counter,
     /// How long units waited for their batch.
@@ -147,6 +149,7 @@ impl Writer {
             writes: Lane::new(),
             renewals: Lane::new(),
             out_of_space_since: Mutex::default(),
+            timed_out: Mutex::default(),
             failed: Counter::default(),
             waits: DurationHistogram::default(),
             batches: DurationHistogram::default(),
@@ -198,6 +201,20 @@ impl Writer {
     /// Returns the numbers of the writes since the last one that got a definite result.
     pub(crate) fn unresolved(&self) -> Range<u64> {
         self.writes.resolved.load(Ordering::Relaxed)..self.writes.arrived.load(Ordering::Relaxed)
+    }
+
+    /// Records that a write has timed out, after waiting this long in all its attempts.
+    pub(crate) fn record_timeout(&self, waited: Duration) {
+        // A client with a short deadline must not hide the timeouts of the others.
+        if waited >= self.recent_timeout() / 2 {
+            *self.timed_out.lock() = Some((Instant::now(), waited));
+        }
+    }
+
+    /// Returns the wait of the last write that timed out, until as much time has passed again.
+    pub(crate) fn recent_timeout(&self) -> Duration {
+        let recent = self.timed_out.lock().filter(|(at, waited)| at.elapsed() < *waited);
+        recent.map_or(Duration::ZERO, |(_, waited)| waited)
     }
 
     /// Returns for how long the group has rejected all of this node's writes that need space.

@@ -46,7 +46,7 @@ impl Node {
         (!failing_for.is_zero()).then_some(failing_for)
     }
 
-    /// Returns the stalls of this node and of its peers, at most one for each node and group.
+    /// Returns the stalls of this node and of its peers.
     pub fn stalls(&self) -> Vec<Stall> {
         let Some(view) = self.member.get().map(|cluster| cluster.view()) else { return Vec::new() };
         let timeout = self.stall_timeout();
@@ -63,15 +63,46 @@ impl Node {
 }
 
 /// Returns for each group the stage at which the node is at fault, or else its first stalled one.
+/// If that does not explain a write that has just timed out, the write follows.
 fn root_causes(node: &str, waits: &[Wait], timeout: Duration) -> Vec<Stall> {
-    let groups = waits.chunk_by(|one, other| one.group == other.group);
-    let causes = groups.filter_map(|waits| {
-        let is_stalled = |wait: &&Wait| !wait.has_ended && wait.waited >= timeout;
+    let mut causes = Vec::new();
+    for waits in waits.chunk_by(|one, other| one.group == other.group) {
+        let mut long = waits.iter().filter(|wait| wait.waited >= timeout);
         let fault = waits.iter().find(|wait| wait.at_fault);
-        let wait = fault.or_else(|| waits.iter().find(is_stalled))?;
+        let cause = fault.or_else(|| long.clone().find(|wait| !wait.has_ended));
+        causes.extend(cause);
+
+        // Health does not show a wait for a leader, which every election causes.
+        if cause.is_none_or(|wait| wait.stage == Stage::Contact && !wait.at_fault) {
+            causes.extend(long.find(|wait| wait.stage == Stage::Write));
+        }
+    }
+
+    let describe = |wait: &Wait| {
         let mut stall = Stall::new(node, wait.group, wait.stage, wait.waited);
         stall.at_fault = wait.at_fault;
-        Some(stall)
-    });
-    causes.collect()
+        stall
+    };
+    causes.into_iter().map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_has_timed_out_is_a_stall_unless_another_explains_it() {
+        let waited = Duration::from_secs(5);
+        let running =
+            |stage| Wait { group: GroupId(1), stage, waited, at_fault: false, has_ended: false };
+        let ended = |stage| Wait { has_ended: true, ..running(stage) };
+        let stages = |first| {
+            let stalls = root_causes("n1", &[first, ended(Stage::Write)], waited);
+            Vec::from_iter(stalls.iter().map(|stall| stall.stage))
+        };
+
+        assert_eq!(stages(ended(Stage::Sync)), [Stage::Write]);
+        assert_eq!(stages(running(Stage::Sync)), [Stage::Sync]);
+        assert_eq!(stages(running(Stage::Contact)), [Stage::Contact, Stage::Write]);
+    }
 }

@@ -45,7 +45,8 @@ impl Witnesses {
 
         let witnesses = reports.map(|(id, report)| {
             let before = self.0.get(&id).copied().unwrap_or_default();
-            let is_served = report.waits_in(group).all(|wait| wait.stage.is_storage());
+            let mut running = report.waits_in(group).filter(|wait| !wait.has_ended);
+            let is_served = running.all(|wait| wait.stage.is_storage());
             let storage = report.waits_in(group).filter(|wait| wait.stage.is_storage());
             let witness = Witness {
                 able_for: extend(before.able_for, !report.waits_in(group).any(disables)),

@@ -31,6 +31,8 @@ pub(super) struct Stages {
     writes: Stopwatch,
     /// Runs since the last write arrived.
     last_write: Stopwatch,
+    /// The wait of a write that has recently timed out.
+    timed_out: Duration,
     contact: Duration,
     /// Runs while the route of requests has no leader.
     pub(super) unled: Stopwatch,
@@ -124,8 +126,12 @@ impl Stages {
     /// Returns the age of the oldest write without a result. One that has timed out still counts,
     /// until a later one gets a result or clients stop writing.
     fn sample_writes(&mut self, tick: &Tick<'_>, gid: GroupId, has_leader: bool) -> Duration {
-        let local = tick.view.serving(gid).map(|group| &group.writer);
-        let writer = local.or_else(|| tick.view.remotes.get(&gid).map(|remote| &remote.writer));
+        let local = tick.view.groups.get(&gid).map(|group| &group.writer);
+        let remote = tick.view.remotes.get(&gid).map(|remote| &remote.writer);
+        let timeouts = local.into_iter().chain(remote).map(|writer| writer.recent_timeout());
+        self.timed_out = timeouts.max().unwrap_or_default();
+
+        let writer = tick.view.serving(gid).map(|group| &group.writer).or(remote);
         let unresolved = writer.map_or(0..0, |writer| writer.unresolved());
 
         let since_last = self.last_write.sample_step(Some(unresolved.end), tick.timeout);
@@ -134,16 +140,17 @@ impl Stages {
         self.writes.sample(pending, tick.timeout)
     }
 
-    /// Returns the longest waits for storage that have ended recently.
-    pub(super) fn recent(&self) -> [(Stage, Duration); 3] {
+    /// Returns the waits that have ended recently: the longest for storage, and a write's timeout.
+    pub(super) fn recent(&self) -> [(Stage, Duration); 4] {
         [
             (Stage::Sync, self.sync.recent.max(self.identity.recent)),
             (Stage::Checkpoint, self.checkpoint.recent),
             (Stage::Apply, self.apply.recent),
+            (Stage::Write, self.timed_out),
         ]
     }
 
-    /// Forgets those waits.
+    /// Forgets those for storage.
     pub(super) fn forget_recent(&mut self) {
         for stopwatch in self.storage_stopwatches() {
             stopwatch.forget_recent();

@@ -111,7 +111,7 @@ impl Tracker {
         let waits_of =
             |id| tick.links.report(id).into_iter().flat_map(|report| report.waits_in(gid));
         let reported = tick.view.peers.keys().filter_map(|&id| {
-            let write = waits_of(id).find(|wait| wait.stage == Stage::Write)?;
+            let write = waits_of(id).find(|wait| wait.stage == Stage::Write && !wait.has_ended)?;
             Some((id, write.waited))
         });
 

@@ -354,6 +354,11 @@ pub(super) async fn attempt(
             return Ok(AttemptResult::Again);
         }
         Err(error) => {
+            // The pause before another attempt may take the rest of the time.
+            if attempts.left() <= 2 * RETRY_PAUSE {
+                group.writer().record_timeout(attempts.started.elapsed());
+            }
+
             let was_ambiguous = attempts.ambiguous;
             attempts.handle_error(group.gid(), error)?;
             attempts.ambiguous &= may_run || was_ambiguous;

@@ -30,6 +30,7 @@ pub(crate) struct Wait {
     pub(crate) waited: Duration,
     pub(crate) at_fault: bool,
     /// A wait for storage is reported for a while after its end, to excuse slower replicas.
+    /// So is a write that has timed out, to keep it in the status.
     pub(crate) has_ended: bool,
 }
 

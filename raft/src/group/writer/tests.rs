@@ -120,6 +120,18 @@ async fn only_a_write_that_had_enough_time_stays_unresolved() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_timeout_is_remembered_for_as_long_as_its_write_waited() {
+    let writer = writer(&Log::new(0));
+    writer.record_timeout(5 * SECOND);
+    writer.record_timeout(SECOND / 100);
+
+    tokio::time::advance(4 * SECOND).await;
+    assert_eq!(writer.recent_timeout(), 5 * SECOND);
+    tokio::time::advance(SECOND).await;
+    assert_eq!(writer.recent_timeout(), Duration::ZERO);
+}
+
 #[tokio::test]
 async fn queued_writes_join_the_next_batch() {
     let log = Log::new(0);
