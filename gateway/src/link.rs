@@ -6,12 +6,13 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use api::wire::headers::{STALLED, TIME};
 use certificates::{Reloading, handshake};
 use hyper::client::conn::http2::{self, SendRequest};
-use hyper::{Request, StatusCode};
+use hyper::header::DATE;
+use hyper::{HeaderMap, Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use runtime::budget::MemoryBudget;
@@ -132,7 +133,7 @@ impl NodeLink {
         is_open.then(|| *self.health.lock())
     }
 
-    /// Returns the cluster's time according to this node. Releases up to 0.5.0 do not tell it.
+    /// Returns the cluster's time according to this node, if it is ready.
     pub(crate) fn time_ms(&self) -> Option<u64> {
         let (time_ms, at) = (*self.time.lock())?;
         time_ms.checked_add(at.elapsed().as_millis().try_into().ok()?)
@@ -347,6 +348,31 @@ async fn check(mut connection: SendRequest<Body>) -> (Health, Option<u64>) {
 
     let headers = response.headers();
     let health = if headers.contains_key(STALLED) { Health::Stalled } else { Health::Serving };
-    let time_ms = headers.get(TIME).and_then(|time| time.to_str().ok()?.parse().ok());
-    (health, time_ms)
+    (health, time_ms(headers))
+}
+
+/// Returns the time by which the node checks the age of requests. For releases up to 0.5.0, that is
+/// their own clock, of which the date tells the seconds.
+fn time_ms(response: &HeaderMap) -> Option<u64> {
+    if let Some(time) = response.get(TIME) {
+        return time.to_str().ok()?.parse().ok();
+    }
+
+    let date = httpdate::parse_http_date(response.get(DATE)?.to_str().ok()?).ok()?;
+    date.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_tells_the_time_by_its_date() {
+        let mut response = HeaderMap::new();
+        response.insert(DATE, "Thu, 01 Jan 1970 00:00:07 GMT".try_into().unwrap());
+        assert_eq!(time_ms(&response), Some(7_000));
+
+        response.insert(TIME, 1_234.into());
+        assert_eq!(time_ms(&response), Some(1_234));
+    }
 }

@@ -82,7 +82,8 @@ async fn proxy_does_not_forward_spoofed_client_headers() {
         binary: binary::path(),
     };
     let proxy = Proxy::start(&proxy_config).await;
-    let start = now_ms();
+    // The gateway takes the time from the mock nodes' `Date`, which has whole seconds.
+    let start = now_ms() - 2_000;
     // Headers listed in `Connection` are hop-by-hop, but the proxy's own must still arrive.
     for connection in ["keep-alive", "close, rdb-proxy-request, x-request-id"] {
         let mut raw = Raw::connect(&proxy.base, &proxy.ca).await.unwrap();
