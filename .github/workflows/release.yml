@@ -18,6 +18,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - name: Build the programs on Debian 12
+        run: >-
+          docker run --rm --volume "$PWD:/checkout:ro" --volume "$RUNNER_TEMP/rootfs:/rootfs"
+          rust:1.95-bookworm sh -c 'cp -r /checkout /src && /src/.ci/build-programs /rootfs'
       - run: cargo xtask setup book package python
       - name: Build the image and the downloads
         id: build
@@ -25,8 +29,9 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           # The name of an image must be lower case.
           image=ghcr.io/${GITHUB_REPOSITORY,,}:$version
-          docker build -f deploy/Dockerfile -t "$image" \
-            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          docker build -f deploy/Dockerfile.prebuilt -t "$image" \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
+            "$RUNNER_TEMP/rootfs"
           .ci/build-release "$version" "$image"
           docker save --output target/publish/image.tar "$image"
           echo "image=$image" >>"$GITHUB_OUTPUT"

@@ -326,8 +326,9 @@ pub(super) const STEPS: &[Step] = &[
         .for_release(),
 ];
 
-const SHELLCHECK: &str = "shellcheck .ci/build-book .ci/build-release .ci/check-dist \
-    .ci/check-sharing .ci/lint .ci/old-release .ci/run deploy/progress.sh python/lint python/test";
+const SHELLCHECK: &str = "shellcheck .ci/build-book .ci/build-programs .ci/build-release \
+    .ci/check-dist .ci/check-sharing .ci/lint .ci/old-release .ci/run deploy/progress.sh \
+    python/lint python/test";
 
 const IMAGE_FROM_SOURCE: &str = "env RDB_TEST_IMAGE_FROM_SOURCE=1 RDB_PROFILE=dist \
     cargo xtask test --profile containers promises --no-capture";
