@@ -1,4 +1,4 @@
-//! Measures the disk space that data directories take.
+//! Measures the disk space that data directories take, and the bytes that their disk receives.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -35,6 +35,23 @@ pub(crate) fn allocated(path: &Path) -> u64 {
         Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
         Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
     }
+}
+
+/// Returns what the block device under `TMPDIR` has received from all processes, if there is one.
+/// A process's own count charges a whole folio for each page, and so overstates scattered writes.
+pub(crate) fn device_written_bytes() -> Option<u64> {
+    const WRITTEN_SECTORS_FIELD: usize = 6;
+    const SECTOR_BYTES: u64 = 512;
+
+    nix::unistd::sync();
+    let device = fs::metadata(std::env::temp_dir()).ok()?.dev();
+    // Linux puts the major number between two parts of the minor one.
+    let major = (device >> 8) & 0xfff;
+    let minor = (device & 0xff) | ((device >> 12) & 0xf_ff00);
+
+    let statistics = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
+    let sectors: u64 = statistics.split_whitespace().nth(WRITTEN_SECTORS_FIELD)?.parse().ok()?;
+    Some(sectors * SECTOR_BYTES)
 }
 
 /// The free GiB of the disk that holds the temporary directories, and so the clusters.

@@ -108,6 +108,7 @@ impl EtcdCompare {
         }
         let endpoints = Vec::from_iter(members.iter().map(Member::url)).join(",");
         let flags = [format!("-duration={}s", self.seconds)];
+        let written_before = disk_usage::device_written_bytes();
         for name in WORKLOADS.into_iter().filter(|name| self.includes(name)) {
             let before = cpu_time(members);
             let running = workloads.start(name, &endpoints, &flags)?;
@@ -120,7 +121,7 @@ impl EtcdCompare {
             }
             if name == CREATE {
                 wait_idle(members).await;
-                add_costs(members, report);
+                add_costs(members, written_before, report);
             }
         }
         Ok(())
@@ -131,8 +132,8 @@ impl EtcdCompare {
     }
 }
 
-/// Adds what the store has cost so far. Each value is the median of the members.
-fn add_costs(members: &[Member], report: &mut SystemReport) {
+/// Adds what the store has cost so far. Each value is the median of the members, or their mean.
+fn add_costs(members: &[Member], written_before: Option<u64>, report: &mut SystemReport) {
     let of = |bytes: fn(&Member) -> Option<u64>| {
         median(members.iter().filter_map(bytes).map(mib).collect())
     };
@@ -141,7 +142,10 @@ fn add_costs(members: &[Member], report: &mut SystemReport) {
         "MiB",
         of(|member| process::anonymous_bytes(member.pid()?)),
     );
-    report.add_cost("written to disk", "MiB", of(|member| process::written_bytes(member.pid()?)));
+    if let Some((before, after)) = written_before.zip(disk_usage::device_written_bytes()) {
+        let per_member = (after - before) / members.len() as u64;
+        report.add_cost("written to disk", "MiB", mib(per_member));
+    }
     report.add_cost("disk in use", "MiB", of(|member| Some(member.disk_usage().total)));
     report.add_part("of that, log", "MiB", of(|member| Some(member.disk_usage().log)));
     report.add_part("of that, state", "MiB", of(|member| Some(member.disk_usage().state)));
