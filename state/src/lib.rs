@@ -7,7 +7,7 @@
 //!
 //! Each module imports only those before it:
 //!
-//! 1. `overlay` keeps the changes of tables in memory, in front of LMDB.
+//! 1. `overlay` keeps the changes of tables in memory, and writes them to LMDB in few pages.
 //! 2. [`mod@format`] defines the tables, and the encodings of their keys and values.
 //! 3. `rows` stores rows, with their counts and value index.
 //! 4. [`read`] has the [`View`], point reads and scans.

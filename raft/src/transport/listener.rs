@@ -20,8 +20,8 @@ use tonic::transport::server::Connected;
 use api::limits::GROUPS_MAX;
 use runtime::throttle::Throttle;
 
-use crate::transport::peers::{DEPTH_MAX, Peers};
 use crate::transport::frames::FramePosition;
+use crate::transport::peers::{DEPTH_MAX, Peers};
 use crate::transport::receipts::Receipts;
 use crate::transport::watchdog::{ACCEPTOR_PING_INTERVAL, PING_TIMEOUT, Watchdog};
 use crate::transport::{BoxStream, Connection, Incoming, PeerName, Transport};

@@ -20,9 +20,9 @@ use super::work::WORK_MAX;
 use crate::format::key::Partition;
 use crate::format::row::Row;
 use crate::read::view::View;
-use crate::rows::memtable;
 use crate::rows::partition::PartitionReader;
 use crate::rows::summary::LeaseSize;
+use crate::rows::table::is_long;
 use crate::rows::table::limits::{branch_pages, dirty_bytes};
 
 pub use unapplied::UnappliedValues;
@@ -319,7 +319,7 @@ impl Tally {
         let attributes = row.attributes;
         self.scattered_rows += u64::from(attributes.lease().is_some());
         self.scattered_rows += u64::from(attributes.expiry_ms.is_some());
-        self.scattered_blobs += u64::from(memtable::is_long(row));
+        self.scattered_blobs += u64::from(is_long(row));
     }
 }
 

@@ -1,7 +1,4 @@
-//! Protects stored values with a checksum, called a seal.
-//!
-//! A sealed value is `body | xxh3_64(key, 0, body):8`. The seal covers the key, so that a value
-//! that ends up under another key fails the check.
+//! Reads and writes records that have a [seal](crate::overlay::seal).
 
 use std::ops::Bound;
 use std::path::Path;
@@ -10,14 +7,12 @@ use api::codec::Malformed;
 use api::{CollectionId, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
-use xxhash_rust::xxh3::Xxh3Default;
 
 use super::blob::Pointer;
 use super::key::{self, Partition};
 use super::tables::{Table, Tables};
+pub(crate) use crate::overlay::seal::{open, seal};
 use crate::overlay::{RoTxn, RwTxn};
-
-const SEAL_BYTES: usize = 8;
 
 /// A small typed value, sealed in a table of its own.
 pub(crate) trait Record: Clone + PartialEq {
@@ -123,19 +118,6 @@ impl Key for Partition {
     }
 }
 
-/// Appends the seal to `body`, and returns the value to store under `key`.
-pub(crate) fn seal(key: &[u8], mut body: Vec<u8>) -> Vec<u8> {
-    let sum = sum(key, &body);
-    body.extend_from_slice(&sum);
-    body
-}
-
-/// Returns the body of a stored value, or `None` if its seal is invalid.
-pub(crate) fn open<'v>(key: &[u8], value: &'v [u8]) -> Option<&'v [u8]> {
-    let (body, seal) = value.split_at_checked(value.len().checked_sub(SEAL_BYTES)?)?;
-    (seal == sum(key, body)).then_some(body)
-}
-
 /// Reads the value under `key`, verifies its seal, and returns its body.
 pub(crate) fn read<'t>(
     table: Table,
@@ -158,14 +140,6 @@ pub(crate) fn broken(key: &[u8], path: &Path) -> Fault {
 /// Blobs share a table with records, and have no seal.
 fn is_intact(key: &[u8], value: &[u8]) -> bool {
     Pointer::parse(key).is_some() || open(key, value).is_some()
-}
-
-fn sum(key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
-    let mut hasher = Xxh3Default::new();
-    hasher.update(key);
-    hasher.update(&[0]);
-    hasher.update(body);
-    hasher.digest().to_be_bytes()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use heed::Database;
 use heed::types::{Bytes, DecodeIgnore};
 
 pub(crate) use crate::overlay::Table;
+use crate::overlay::{Memtable, RoTxn};
 
 /// The most named databases in an environment. This leaves capacity for future tables.
 pub(crate) const TABLES_MAX: u32 = 16;
@@ -97,6 +98,13 @@ impl Tables {
         Ok(Some(tables))
     }
 
+    /// Reads the last commit, with its memtable. Loading that reads all of `recent`.
+    pub(crate) fn load(&self, environment: &Environment) -> Result<RoTxn<'static>, Fault> {
+        let txn = RoTxn::begin(environment)?;
+        let memtable = Memtable::load(self.rows, self.recent, &txn);
+        Ok(txn.with_memtable(Arc::new(memtable.or_fault("read recent rows", self.path())?)))
+    }
+
     /// The environment's directory, for use in fault messages.
     pub(crate) fn path(&self) -> &Path {
         &self.path
@@ -130,7 +138,7 @@ impl Tables {
         };
 
         Ok(Arc::new(Self {
-            rows: table("rows")?,
+            rows: table("rows")?.buffered(),
             recent: table("recent")?,
             values: table("values")?,
             indexed: table("indexed")?,

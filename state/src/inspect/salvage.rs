@@ -26,9 +26,9 @@ use crate::format::shards::{Ownership, Shard};
 use crate::format::system_rows::LeaseRecord;
 use crate::format::tables::{TABLES_MAX, Tables};
 use crate::meta;
-use crate::overlay::{RoTxn, RwTxn};
+use crate::overlay::memtable::decode_record;
+use crate::overlay::{Memtable, RoTxn, RwTxn};
 use crate::read::view::View;
-use crate::rows::memtable::decode_record;
 use crate::rows::partition::numbered;
 use crate::store::recovery::{self, OpenError};
 use crate::store::{OpenOptions, Store};
@@ -122,7 +122,9 @@ impl<'a> Rewrite<'a> {
         tables: &'a Tables,
         before: &'a RoTxn<'static>,
     ) -> Result<Self, Fault> {
-        let txn = RwTxn::direct(environment)?;
+        // The first rewrite merges all records itself.
+        let memtable = Memtable::empty(tables.rows, tables.recent);
+        let txn = RwTxn::direct(environment)?.with_memtable(memtable.into());
         Ok(Self { tables, before, txn, kept: BTreeMap::new(), deleted: BTreeMap::new() })
     }
 

@@ -47,6 +47,10 @@ impl<'t> BaseRange<'t> {
         Ok(None)
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.pairs.is_none()
+    }
+
     fn read(&mut self) -> heed::Result<Option<Pair<'t>>> {
         let pair = self.pairs.as_mut().and_then(Iterator::next).transpose()?;
         if let Some((key, _)) = pair {
@@ -93,9 +97,10 @@ pub(super) fn neighbours<'t>(
 
 /// Reports corruption at `key` unless it is intact.
 pub(crate) fn require(is_intact: bool, key: &[u8]) -> heed::Result<()> {
-    if is_intact {
-        return Ok(());
-    }
+    if is_intact { Ok(()) } else { Err(damage_at(key)) }
+}
+
+pub(super) fn damage_at(key: &[u8]) -> heed::Error {
     let what = format!("row {} fails its checksum, or is out of place", hex::encode(key));
-    Err(heed::Error::Decoding(what.into()))
+    heed::Error::Decoding(what.into())
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::key::SHARED_OVERHEAD_BYTES;
-use super::{Database, Key, Table};
+use super::{Key, Table};
 
 /// The memory of one entry of either map, in a node that is two thirds full.
 const ENTRY_BYTES: usize = 3 * size_of::<Key>();
@@ -27,7 +27,7 @@ pub(crate) struct Layer(Vec<Option<Changes>>);
 /// The changes of one table. Its tombstones hide only keys of lower levels.
 #[derive(Clone)]
 pub(super) struct Changes {
-    database: Database,
+    pub(super) table: Table,
     pub(super) puts: OrdMap<Key, Arc<[u8]>>,
     /// Each reaches from a deleted key up to the next key of the lower levels that remains, if any.
     /// Adjacent deletes thus share one, and a scan skips them all with one seek.
@@ -46,26 +46,12 @@ pub(super) struct Tombstone<'l> {
 impl Layer {
     /// The memory that the changes take.
     pub(crate) fn bytes(&self) -> usize {
-        self.0.iter().flatten().map(|changes| changes.bytes).sum()
+        self.tables().map(|changes| changes.bytes).sum()
     }
 
-    /// Writes the changes to LMDB in key order, and calls `on_change` after each.
-    pub(crate) fn write_to(
-        &self,
-        txn: &mut heed::RwTxn<'_>,
-        on_change: impl Fn(),
-    ) -> heed::Result<()> {
-        for changes in self.0.iter().flatten() {
-            for tombstone in changes.tombstones() {
-                changes.database.delete_range(txn, &tombstone.bounds())?;
-                on_change();
-            }
-            for (key, value) in &changes.puts {
-                changes.database.put(txn, key, value)?;
-                on_change();
-            }
-        }
-        Ok(())
+    /// Returns the changes of each table that has some.
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Changes> {
+        self.0.iter().flatten()
     }
 
     pub(super) fn changes(&self, table: Table) -> Option<&Changes> {
@@ -77,7 +63,7 @@ impl Layer {
             self.0.resize(table.slot + 1, None);
         }
         self.0.get_mut(table.slot).expect("the slot exists").get_or_insert_with(|| Changes {
-            database: table.database,
+            table,
             puts: OrdMap::new(),
             tombstones: OrdMap::new(),
             bytes: 0,

@@ -7,6 +7,8 @@
 //! writing, and the *base*, which is an LMDB transaction. A *direct* transaction has no layers, and
 //! writes to LMDB itself.
 //!
+//! The base of the largest table includes a [`Memtable`], which saves checkpoints most page writes.
+//!
 //! # Invariants
 //!
 //! * G7: every call but [`Table::stat`] has the same result as on plain LMDB, wherever layers end.
@@ -16,7 +18,9 @@
 mod base;
 pub(crate) mod key;
 mod layer;
+pub(crate) mod memtable;
 mod range;
+pub(crate) mod seal;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -25,6 +29,7 @@ mod txn;
 pub(crate) use base::{Gap, require};
 pub(crate) use key::Key;
 pub(crate) use layer::{Layer, Layers};
+pub(crate) use memtable::Memtable;
 pub(crate) use range::Range;
 pub(crate) use table::Table;
 pub(crate) use txn::{Finished, RoTxn, RwTxn, Spill};

@@ -8,13 +8,17 @@ use imbl::shared_ptr::DefaultSharedPtr;
 
 use super::base::{BaseRange, reaches};
 use super::layer::{Changes, Tombstone};
-use super::{Database, Key, Pair};
+use super::memtable::BufferedRange;
+use super::{Database, Key, Memtable, Pair};
 
 /// One table in a base, and in the layers that have changed it.
 #[derive(Clone, Copy)]
 pub(super) struct Levels<'t> {
     pub(super) base: &'t heed::RoTxn<'t>,
     pub(super) database: Database,
+    pub(super) memtable: Option<&'t Memtable>,
+    /// Whether ranges may leave out the values of buffered rows.
+    pub(super) skips_values: bool,
     pub(super) frozen: Option<&'t Changes>,
     pub(super) active: Option<&'t Changes>,
 }
@@ -35,17 +39,22 @@ impl<'t> Levels<'t> {
                 return Ok(None);
             }
         }
-        self.database.get(self.base, key)
+        match self.memtable {
+            Some(memtable) => memtable.get(self.base, key),
+            None => self.database.get(self.base, key),
+        }
     }
 
-    /// Whether a layer has replaced or deleted the base's `key`.
+    /// Whether a layer or the memtable has replaced or deleted LMDB's `key`.
     pub(super) fn has_changed(self, key: &[u8]) -> bool {
         let mut layers = [self.active, self.frozen].into_iter().flatten();
         layers.any(|changes| changes.puts.contains_key(key) || changes.tombstone_at(key).is_some())
+            || self.memtable.is_some_and(|memtable| memtable.is_buffered(key))
     }
 
     /// Returns the last pair before `end`, or the last of all.
     pub(super) fn last_before(self, end: Option<&[u8]>) -> heed::Result<Option<Pair<'t>>> {
+        assert!(self.memtable.is_none(), "rows are read only forwards");
         let Some((top, lower)) = self.split() else {
             return match end {
                 Some(end) => self.database.get_lower_than(self.base, end),
@@ -66,6 +75,7 @@ impl<'t> Levels<'t> {
 
     /// Counts the pairs, with one lookup for each change in the layers.
     pub(super) fn len(self) -> heed::Result<u64> {
+        assert!(self.memtable.is_none(), "rows have their own counts");
         let Some((top, lower)) = self.split() else { return self.database.len(self.base) };
         let mut count = lower.len()?;
         for tombstone in top.tombstones() {
@@ -84,7 +94,11 @@ impl<'t> Levels<'t> {
         let start = bounds.start_bound();
         let end = bounds.end_bound();
         let Some((top, lower)) = self.split() else {
-            return BaseRange::new(self.database, self.base, start, end).map(Range::Base);
+            let Some(memtable) = self.memtable else {
+                return BaseRange::new(self.database, self.base, start, end).map(Range::Base);
+            };
+            let range = BufferedRange::new(memtable, self.base, (start, end), self.skips_values)?;
+            return Ok(Range::Buffered(Box::new(range)));
         };
 
         let first = match start {
@@ -116,7 +130,31 @@ impl<'t> Levels<'t> {
 /// Iterates over the pairs of a table in key order.
 pub(crate) enum Range<'t> {
     Base(BaseRange<'t>),
+    Buffered(Box<BufferedRange<'t>>),
     Merged(Box<Merge<'t>>),
+}
+
+impl Range<'_> {
+    /// Lets the remaining pairs have empty values wherever that is faster.
+    pub(crate) fn skip_values(&mut self) {
+        match self {
+            Self::Base(_) => {}
+            Self::Buffered(range) => range.skips_values = true,
+            Self::Merged(merge) => {
+                merge.lower.skips_values = true;
+                merge.below.iter_mut().for_each(Self::skip_values);
+            }
+        }
+    }
+
+    /// Whether the last pair and all that remain come from memory.
+    pub(crate) fn has_left_lmdb(&self) -> bool {
+        match self {
+            Self::Base(range) => range.has_ended(),
+            Self::Buffered(range) => range.placed.has_ended(),
+            Self::Merged(merge) => merge.below.as_ref().is_none_or(Self::has_left_lmdb),
+        }
+    }
 }
 
 /// Merges one layer with the levels below it.
@@ -141,6 +179,7 @@ impl<'t> Iterator for Range<'t> {
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             Self::Base(range) => range.next_pair().transpose(),
+            Self::Buffered(range) => range.next_pair().transpose(),
             Self::Merged(merge) => merge.next_pair().transpose(),
         }
     }

@@ -17,12 +17,19 @@ use super::{Database, Gap, Key, Pair, Range, RoTxn, RwTxn, base};
 pub(crate) struct Table {
     pub(super) database: Database,
     pub(super) slot: usize,
+    /// Whether the transaction's memtable buffers some of its pairs.
+    pub(super) is_buffered: bool,
 }
 
 impl Table {
     /// Each table of an environment needs its own small number as its `slot`.
     pub(crate) fn new(database: Database, slot: usize) -> Self {
-        Self { database, slot }
+        Self { database, slot, is_buffered: false }
+    }
+
+    /// Marks the one table that has a memtable. Only transactions that have it can use the table.
+    pub(crate) fn buffered(self) -> Self {
+        Self { is_buffered: true, ..self }
     }
 
     pub(crate) fn get<'t>(self, txn: &'t RoTxn<'_>, key: &[u8]) -> heed::Result<Option<&'t [u8]>> {
@@ -46,7 +53,7 @@ impl Table {
         Ok(Gap { before, after })
     }
 
-    /// Whether a layer has replaced or deleted what LMDB holds under `key`.
+    /// Whether a layer or the memtable has replaced or deleted what LMDB holds under `key`.
     pub(crate) fn has_changed(self, txn: &RoTxn<'_>, key: &[u8]) -> bool {
         txn.levels(self).has_changed(key)
     }
@@ -102,14 +109,14 @@ impl Table {
         Ok(self.last(txn)?.is_none())
     }
 
-    /// Measures the table without its layers, so no command's result may depend on this.
+    /// Measures the table in LMDB alone, so no command's result may depend on this.
     pub(crate) fn stat(self, txn: &RoTxn<'_>) -> heed::Result<DatabaseStat> {
         self.database.stat(txn.base())
     }
 
     pub(crate) fn put(self, txn: &mut RwTxn<'_>, key: &[u8], value: &[u8]) -> heed::Result<()> {
-        match txn.target(self)? {
-            Target::Direct(txn) => self.database.put(txn, key, value)?,
+        match txn.target_of_put(self, key)? {
+            Target::Direct(txn, _) => self.database.put(txn, key, value)?,
             Target::Layer(changes) => changes.put(key, value.into()),
         }
         Ok(())
@@ -123,8 +130,10 @@ impl Table {
         bytes: usize,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> heed::Result<()> {
-        match txn.target(self)? {
-            Target::Direct(txn) => self.database.put_reserved(txn, key, bytes, |to| write(to))?,
+        match txn.target_of_put(self, key)? {
+            Target::Direct(txn, _) => {
+                self.database.put_reserved(txn, key, bytes, |to| write(to))?;
+            }
             Target::Layer(changes) => {
                 let mut value: Arc<[u8]> = iter::repeat_n(0, bytes).collect();
                 let mut unwritten = Arc::get_mut(&mut value).expect("the value is new");
@@ -139,7 +148,11 @@ impl Table {
     /// Returns whether the key existed.
     pub(crate) fn delete(self, txn: &mut RwTxn<'_>, key: &[u8]) -> heed::Result<bool> {
         let changes = match txn.target(self)? {
-            Target::Direct(txn) => return self.database.delete(txn, key),
+            Target::Direct(txn, None) => return self.database.delete(txn, key),
+            Target::Direct(txn, Some(memtable)) => {
+                let only = Bound::Included(key);
+                return Ok(memtable.delete_range(txn, (only, only))? > 0);
+            }
             Target::Layer(changes) => changes,
         };
         let had_put = changes.remove_put(key);
@@ -147,7 +160,7 @@ impl Table {
             return Ok(had_put);
         }
 
-        let lower = Levels { active: None, ..txn.levels(self) };
+        let lower = Levels { active: None, skips_values: true, ..txn.levels(self) };
         let mut pairs = lower.range(&(Bound::Included(key), Bound::Unbounded))?;
         if pairs.next().transpose()?.is_none_or(|(found, _)| found != key) {
             return Ok(had_put);
@@ -165,10 +178,16 @@ impl Table {
         txn: &mut RwTxn<'_>,
         bounds: &impl RangeBounds<[u8]>,
     ) -> heed::Result<usize> {
-        if let Target::Direct(txn) = txn.target(self)? {
-            return self.database.delete_range(txn, bounds);
+        match txn.target(self)? {
+            Target::Direct(txn, None) => return self.database.delete_range(txn, bounds),
+            Target::Direct(txn, Some(memtable)) => {
+                return memtable.delete_range(txn, (bounds.start_bound(), bounds.end_bound()));
+            }
+            Target::Layer(_) => {}
         }
-        let keys = self.range(txn, bounds)?.map(|pair| pair.map(|(key, _)| Key::from(key)));
+
+        let levels = Levels { skips_values: true, ..txn.levels(self) };
+        let keys = levels.range(bounds)?.map(|pair| pair.map(|(key, _)| Key::from(key)));
         let keys = keys.collect::<heed::Result<Vec<_>>>()?;
         for key in &keys {
             self.delete(txn, key)?;

@@ -10,54 +10,85 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
-use super::{Finished, Layer, Layers, RoTxn, RwTxn, Spill, Table};
+use super::{Finished, Layer, Layers, Memtable, RoTxn, RwTxn, Spill, Table};
+use crate::format::tables::Tables;
 
-struct Subject {
-    environment: Environment,
+pub(super) struct Subject {
+    pub(super) environment: Environment,
+    pub(super) tables: Arc<Tables>,
     table: Table,
+    pub(super) memtable: RefCell<Arc<Memtable>>,
     layers: RefCell<Layers>,
     _directory: TempDir,
 }
 
 impl Subject {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(directory.path());
-        Self { environment, table: tables.meta, layers: RefCell::default(), _directory: directory }
+        let memtable = RefCell::new(Arc::new(Memtable::empty(tables.rows, tables.recent)));
+        Self {
+            environment,
+            table: tables.meta,
+            tables,
+            memtable,
+            layers: RefCell::default(),
+            _directory: directory,
+        }
     }
 
-    fn read(&self) -> RoTxn<'static> {
-        RoTxn::begin(&self.environment).unwrap().under(self.layers.borrow().clone())
+    pub(super) fn read(&self) -> RoTxn<'static> {
+        let txn = RoTxn::begin(&self.environment).unwrap();
+        txn.with_memtable(self.memtable.borrow().clone()).under(self.layers.borrow().clone())
     }
 
-    fn change<T>(&self, layer_bytes_max: usize, change: impl FnOnce(&mut RwTxn<'_>) -> T) -> T {
+    pub(super) fn direct(&self) -> RwTxn<'_> {
+        RwTxn::direct(&self.environment).unwrap().with_memtable(self.memtable.borrow().clone())
+    }
+
+    pub(super) fn change<T>(
+        &self,
+        layer_bytes_max: usize,
+        change: impl FnOnce(&mut RwTxn<'_>) -> T,
+    ) -> T {
         let begin = Box::new(|| {
             self.checkpoint();
-            self.environment.heed().write_txn()
+            Ok(self.direct())
         });
         let spill = Spill { layer_bytes_max, begin, on_change: &|| () };
         let mut txn = RwTxn::layered(self.read(), spill);
         let result = change(&mut txn);
+        txn.merge(usize::MAX, &|| ()).unwrap();
         match txn.finish() {
             Finished::Layer(active) => self.layers.borrow_mut().active = active,
-            Finished::Direct(txn) => {
+            Finished::Direct(txn, memtable) => {
                 txn.commit().unwrap();
+                self.memtable.replace(memtable);
                 self.layers.take();
             }
         }
         result
     }
 
+    /// Writes both layers.
+    pub(super) fn flush(&self) {
+        self.freeze();
+        self.checkpoint();
+        self.layers.take();
+    }
+
     /// Writes the frozen layer, and leaves it in place (G8).
-    fn checkpoint(&self) {
+    pub(super) fn checkpoint(&self) {
         if let Some(frozen) = &self.layers.borrow().frozen {
-            let mut txn = self.environment.heed().write_txn().unwrap();
-            frozen.write_to(&mut txn, || ()).unwrap();
+            let mut txn = self.direct();
+            txn.write_layer(frozen, &|| ()).unwrap();
+            txn.merge(usize::MAX, &|| ()).unwrap();
+            self.memtable.replace(Arc::clone(txn.memtable()));
             txn.commit().unwrap();
         }
     }
 
-    fn freeze(&self) {
+    pub(super) fn freeze(&self) {
         self.checkpoint();
         let frozen = Some(self.layers.take().active);
         self.layers.replace(Layers { active: Arc::new(Layer::default()), frozen });

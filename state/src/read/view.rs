@@ -98,9 +98,8 @@ impl View {
     /// Opens a view of an environment that no store has open. Returns `None` if it has no tables.
     pub(crate) fn load(environment: &Environment) -> Result<Option<Self>, Fault> {
         let Some(tables) = Tables::open(environment)? else { return Ok(None) };
-        let txn = RoTxn::begin(environment)?;
-        let rows = RowTable::load_without_summary(&tables, &txn)?;
-        Ok(Some(Self::new(txn, rows.frozen())))
+        let rows = RowTable::new(&tables, Summary::default());
+        Ok(Some(Self::new(tables.load(environment)?, Arc::new(rows))))
     }
 
     /// Iterates in order over the stored rows with keys in `bounds`.

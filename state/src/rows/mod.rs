@@ -1,7 +1,7 @@
 //! Stores rows, and keeps their counts, index entries and summary consistent with them.
 //!
 //! * `table` is the only interface for reading or changing rows.
-//! * `memtable` buffers recent changes, and merges them into LMDB in key order.
+//! * `scan` iterates over a range of rows.
 //! * `partition` reads one collection's rows in one shard.
 //! * `summary` keeps the state of histories, expiries and leases in memory.
 //! * `count` counts the keys of a range, with the cache in `key_index`.
@@ -9,7 +9,7 @@
 mod count;
 pub(crate) mod interrupt;
 pub(crate) mod key_index;
-pub(crate) mod memtable;
 pub(crate) mod partition;
+mod scan;
 pub mod summary;
 pub(crate) mod table;

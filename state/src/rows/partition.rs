@@ -15,7 +15,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 
 use super::interrupt::Interrupt;
-use super::memtable::Rows;
+use super::scan::Rows;
 use super::table::RowTable;
 use crate::format::key::{self, PREFIX_BYTES, Partition};
 use crate::format::row::Row;

@@ -1,6 +1,6 @@
 //! The only interface for reading or changing rows, both user rows and system rows.
 //!
-//! A row is stored in LMDB's `rows`, in the memtable or, if it is long, in a blob. A change also
+//! A row is stored in the table `rows` or, if it is long, in a blob. A change also
 //! updates the collection's counts, the value index and the [`Summary`]. [`RowTable`] hides
 //! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
 //! exception is `bulk`, which removes rows that clients can no longer read.
@@ -14,7 +14,6 @@
 //!   version than the last, even after a delete.
 //! * K3, K4: a row, its index entry and its counts change together.
 
-mod activity;
 mod blobs;
 mod bulk;
 mod cache;
@@ -31,7 +30,6 @@ use api::{CollectionId, RowKind, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::memtable::{self, Memtable, Place};
 use super::summary::Summary;
 use crate::format::blob::{self, Pointer};
 use crate::format::counts::Counts;
@@ -44,13 +42,17 @@ use crate::format::row::{self, Row};
 use crate::format::shards::Shard;
 use crate::format::tables::Tables;
 use crate::overlay::{Pair, RoTxn, RwTxn};
-use activity::Activity;
 use blobs::BlobWriter;
 use cache::Cache;
+use limits::DirtyPages;
 use run::Run;
 
+pub(crate) use super::scan::{FoundRow, Rows};
+pub(crate) use blobs::is_long;
 pub(crate) use limits::Limits;
-pub(crate) use memtable::{FoundRow, RowKey, Rows};
+
+/// A row's key in `rows`.
+pub(crate) type RowKey = crate::overlay::Key;
 
 /// The rows of a group as of one transaction, and the records that describe them.
 pub(crate) struct RowTable {
@@ -76,8 +78,8 @@ pub(crate) struct RowTable {
     count_changes: usize,
     user_run: Run,
     undo_run: Run,
-    activity: Activity,
-    memtable: Memtable,
+    /// The changes of `rows` since the last commit.
+    dirty: DirtyPages,
     blobs: BlobWriter,
 }
 
@@ -89,16 +91,8 @@ struct Target<'k> {
     row_key: &'k [u8],
     /// Whether the row has an index entry while it exists.
     indexed: bool,
-    /// Whether the row shares its page with other changes, so that buffering gains nothing.
-    shares_page: bool,
-}
-
-/// Where a row is stored.
-#[derive(Clone, Copy)]
-struct Location {
-    /// The place of the row, or of its pointer.
-    place: Place,
-    blob: Option<Pointer>,
+    /// Whether a new row is better stored under its key than as a blob.
+    is_inline: bool,
 }
 
 /// What is needed to remove an overwritten or deleted row from the counts and the index.
@@ -107,8 +101,8 @@ pub(crate) struct Old {
     pub(crate) attributes: Attributes,
     pub(crate) counted_bytes: u64,
     check: u128,
-    is_long: bool,
-    location: Location,
+    stored_bytes: usize,
+    blob: Option<Pointer>,
     /// The key of the row's index entry.
     entry_key: Option<Vec<u8>>,
 }
@@ -125,35 +119,28 @@ impl Target<'_> {
         self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
     }
 
-    fn old(&self, (row, location): &(Row<'_>, Location)) -> Old {
+    fn old(&self, (row, blob): &(Row<'_>, Option<Pointer>)) -> Old {
         Old {
             version: row.version,
             attributes: row.attributes,
             check: row.check,
             counted_bytes: row.counted_bytes(self.user_key),
-            is_long: memtable::is_long(row),
-            location: *location,
+            stored_bytes: row.stored_bytes(),
+            blob: *blob,
             entry_key: self.entry(row.value).map(|entry| entry.key),
         }
     }
 }
 
 impl RowTable {
-    /// Loads the row table as of `txn`. Reads all of `recent`.
+    /// Loads the row table as of `txn`.
     pub(crate) fn load(tables: &Arc<Tables>, txn: &RoTxn<'_>) -> Result<Self, Fault> {
-        let rows = Self::load_without_summary(tables, txn)?;
+        let rows = Self::new(tables, Summary::default());
         Ok(Self { summary: Summary::load(&rows, txn)?, ..rows })
     }
 
-    /// Loads the row table of a state that may be damaged, to verify or copy its rows.
-    pub(crate) fn load_without_summary(
-        tables: &Arc<Tables>,
-        txn: &RoTxn<'_>,
-    ) -> Result<Self, Fault> {
-        Ok(Self::new(tables, Memtable::load(tables, txn)?, Summary::default()))
-    }
-
-    fn new(tables: &Arc<Tables>, memtable: Memtable, summary: Summary) -> Self {
+    /// Creates a row table. With an empty summary, it can verify or copy a damaged state.
+    pub(crate) fn new(tables: &Arc<Tables>, summary: Summary) -> Self {
         Self {
             tables: tables.clone(),
             shards: Cache::new(tables),
@@ -171,15 +158,14 @@ impl RowTable {
             count_changes: 0,
             user_run: Run::default(),
             undo_run: Run::default(),
-            activity: Activity::default(),
-            memtable,
+            dirty: DirtyPages::default(),
             blobs: BlobWriter::default(),
         }
     }
 
     /// Returns a copy for readers, which later changes do not affect. Takes constant time.
     pub(crate) fn frozen(&self) -> Arc<Self> {
-        Arc::new(Self::new(&self.tables, self.memtable.frozen(), self.summary.clone()))
+        Arc::new(Self::new(&self.tables, self.summary.clone()))
     }
 
     /// Reads the row under `row_key`, and verifies its checksum (K1).
@@ -195,19 +181,18 @@ impl RowTable {
         &self,
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
-    ) -> Result<Option<(Row<'t>, Location)>, Fault> {
+    ) -> Result<Option<(Row<'t>, Option<Pointer>)>, Fault> {
         let path = self.tables.path();
-        let found = self.memtable.get(&self.tables, txn, row_key).or_fault("read row", path)?;
-        let Some((stored, place)) = found else {
+        let Some(stored) = self.tables.rows.get(txn, row_key).or_fault("read row", path)? else {
             self.verify_missing(txn, row_key).or_fault("read row", path)?;
             return Ok(None);
         };
 
-        let location = Location { place, blob: Pointer::parse(stored) };
+        let blob = Pointer::parse(stored);
         let stored = blob::resolve(self.tables.meta, txn, stored).or_fault("read blob", path)?;
         let (_, collection, user_key) = self.split(row_key)?;
         let row = Row::open(collection, user_key, stored);
-        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, location)))
+        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, blob)))
     }
 
     /// Reads the encoded row under `row_key`, without verifying it.
@@ -216,8 +201,8 @@ impl RowTable {
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
     ) -> heed::Result<Option<&'t [u8]>> {
-        let found = self.memtable.get(&self.tables, txn, row_key)?;
-        found.map(|(stored, _)| blob::resolve(self.tables.meta, txn, stored)).transpose()
+        let found = self.tables.rows.get(txn, row_key)?;
+        found.map(|stored| blob::resolve(self.tables.meta, txn, stored)).transpose()
     }
 
     /// Iterates in order over the keys in `bounds` and their encoded rows, without verifying them.
@@ -227,7 +212,7 @@ impl RowTable {
         bounds: &KeyBounds<'_>,
     ) -> heed::Result<Rows<'t>> {
         let end_check = self.verify_row_range(txn, bounds)?;
-        Ok(self.memtable.range(&self.tables, txn, bounds)?.with_end_check(end_check))
+        Ok(Rows::new(&self.tables, txn, bounds)?.with_end_check(end_check))
     }
 
     /// Iterates in order over the index entries in `bounds`, without verifying them.
@@ -296,28 +281,13 @@ impl RowTable {
             recorder.record(&self.tables, txn, version.unwrap_or(0), row_key)?;
         }
         let target = self.target(txn, row_key)?;
-        let shares_page = self.shares_page(txn, &target)?;
-        self.replace(txn, &Target { shares_page, ..target }, old, new)
-    }
-
-    /// Whether the row is likely to share its page with other changes of the transaction. The
-    /// change log and the expiry index grow at their ends, one end for each shard.
-    fn shares_page(&mut self, txn: &RoTxn<'_>, target: &Target<'_>) -> Result<bool, Fault> {
-        let partition = Partition { shard: target.shard, collection: target.collection.base() };
-        let is_ordered =
-            || self.summary.metadata(partition).is_some_and(|metadata| metadata.ordered);
-        Ok(match target.collection.kind() {
-            Some(RowKind::Change | RowKind::Metadata) => self.memtable.is_busy() || is_ordered(),
-            Some(RowKind::Expiry) => self.memtable.is_busy(),
-            Some(RowKind::User) if is_ordered() => {
-                let size = self.counts.get(txn, partition)?.unwrap_or_default();
-                let is_dense = self.activity.push(partition, size);
-                self.user_run.push(target.row_key) || is_dense
-            }
-            Some(RowKind::User) => self.user_run.push(target.row_key),
-            Some(RowKind::Undo) => self.undo_run.push(target.row_key),
-            _ => false,
-        })
+        // Rows that arrive in key order share their pages, as do the other kinds.
+        let is_inline = match target.collection.kind() {
+            Some(RowKind::User) => self.user_run.push(row_key),
+            Some(RowKind::Undo) => self.undo_run.push(row_key),
+            _ => true,
+        };
+        self.replace(txn, &Target { is_inline, ..target }, old, new)
     }
 
     /// Advances a shard's sequence by one, or to `at_least` if that is higher, and returns it.
@@ -360,8 +330,8 @@ impl RowTable {
     /// Estimates the pages that the changes since the last write-back dirty in LMDB, in bytes.
     pub(crate) fn dirty_bytes(&self, txn: &RoTxn<'_>) -> Result<usize, Fault> {
         let dirty = [
-            self.blobs.dirty_bytes(&self.tables, txn),
-            self.memtable.dirty_bytes(&self.tables, txn),
+            self.blobs.dirty.bytes(self.tables.meta, txn),
+            self.dirty.bytes(self.tables.rows, txn),
             limits::dirty_bytes(self.tables.values, txn, self.index_changes),
             limits::dirty_bytes(self.tables.counts, txn, self.count_changes + self.counts.used()),
         ];
@@ -400,9 +370,8 @@ impl RowTable {
         self.count_changes = 0;
         self.loose = loose::LoosePages::default();
         self.blobs = BlobWriter::default();
-        let rows = self.tables.rows.stat(txn).or_fault("measure rows", self.tables.path())?;
-        self.activity.end_transaction(rows.page_size);
-        self.memtable.write_back(&self.tables, txn, self.limits)
+        self.dirty = DirtyPages::default();
+        txn.merge(self.limits.memtable_bytes, &|| ()).or_fault("merge rows", self.tables.path())
     }
 
     /// Inserts, overwrites or removes a row, with its index entry and its counts.
@@ -455,22 +424,11 @@ impl RowTable {
         let (shard, collection, user_key) = self.split(row_key)?;
         let indexed = self.indexed.get(txn, collection)?;
         let indexed = indexed.as_ref().is_some_and(|indexed| indexed.covers(row_key));
-        Ok(Target { shard, collection, user_key, row_key, indexed, shares_page: false })
+        Ok(Target { shard, collection, user_key, row_key, indexed, is_inline: true })
     }
 
     fn split<'k>(&self, row_key: &'k [u8]) -> Result<(ShardId, CollectionId, &'k [u8]), Fault> {
         key::split(row_key)
             .ok_or_else(|| row::broken(row_key, "key is too short", self.tables.path()))
-    }
-
-    #[cfg(test)]
-    pub(crate) fn is_buffered(&self, txn: &RoTxn<'_>, row_key: &[u8]) -> bool {
-        self.locate(txn, row_key).unwrap().is_some_and(|(_, it)| it.place != Place::Placed)
-    }
-
-    /// Moves every row out of the memtable.
-    #[cfg(test)]
-    pub(crate) fn merge_all(&mut self, txn: &mut RwTxn<'_>) {
-        self.memtable.merge_all(&self.tables, txn);
     }
 }

@@ -15,9 +15,10 @@ use parking_lot::Mutex;
 use runtime::meter::WorkMeter;
 use tokio::sync::watch;
 
+use super::gate::Commit;
 use super::{Driver, Shared};
 use crate::format::system::{self, AppliedPosition};
-use crate::overlay::{Layer, RwTxn};
+use crate::overlay::{Finished, Layer, RwTxn};
 
 /// How long a checkpoint waits for the log before it checks whether to stop, and logs a warning.
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -179,19 +180,17 @@ impl Shared {
         let written = self.write_when_it_fits(&checkpoint);
         self.checkpointer.waits_for_space.store(false, Ordering::Relaxed);
 
-        self.gate.release_frozen(written?)?;
+        written?;
         self.checkpointer.durable.send_replace(checkpoint.position);
         Ok(())
     }
 
-    /// Returns the id of the transaction that has committed the layer.
-    fn write_when_it_fits(&self, checkpoint: &Checkpoint) -> Result<usize, Fault> {
+    fn write_when_it_fits(&self, checkpoint: &Checkpoint) -> Result<(), Fault> {
         let environment = self.gate.environment()?;
         loop {
-            let fault = match self.write_layer(&environment, checkpoint) {
-                Ok(id) => return Ok(id),
-                Err(fault) => fault,
-            };
+            let written = self.write_layer(&environment, checkpoint);
+            self.gate.end_checkpoint()?;
+            let Err(fault) = written else { return Ok(()) };
             if !fault.is_disk_full() {
                 self.health.fail(&fault);
                 return Err(fault);
@@ -221,20 +220,18 @@ impl Shared {
         Ok(())
     }
 
-    fn write_layer(
-        &self,
-        environment: &Environment,
-        checkpoint: &Checkpoint,
-    ) -> Result<usize, Fault> {
+    fn write_layer(&self, environment: &Environment, checkpoint: &Checkpoint) -> Result<(), Fault> {
         self.release_freed_pages()?;
 
         let path = self.folder.path();
-        let mut txn = environment.heed().write_txn().or_fault("begin checkpoint", path)?;
-        let written = checkpoint.layer.write_to(&mut txn, || self.checkpointer.work.advance());
-        written.or_fault("write checkpoint", path)?;
+        let advance = || self.checkpointer.work.advance();
+        let mut txn = RwTxn::direct(environment)?.with_memtable(self.gate.memtable()?);
+        txn.write_layer(&checkpoint.layer, &advance).or_fault("write checkpoint", path)?;
+        txn.merge(self.limits().memtable_bytes, &advance).or_fault("merge rows", path)?;
 
-        let id = txn.id();
-        self.commit(txn, checkpoint.dirty_bytes).map(|()| id)
+        let Finished::Direct(txn, memtable) = txn.finish() else { unreachable!("it began so") };
+        self.gate.announce(Commit { id: txn.id(), memtable, rows: None })?;
+        self.commit(txn, checkpoint.dirty_bytes)
     }
 
     fn check_wanted(&self) -> Result<(), Fault> {

@@ -2,7 +2,8 @@
 //!
 //! A view pairs an LMDB transaction with the layers above it, and with their row table. The
 //! transaction begins first, and changes are published before they are committed. So it can only be
-//! too old for the layers, which its id shows.
+//! too old for the layers, which its id shows. The id also selects the memtable, which must match
+//! the transaction exactly.
 
 use std::mem;
 use std::path::Path;
@@ -12,7 +13,7 @@ use disk::{Environment, Fault};
 use parking_lot::Mutex;
 
 use crate::format::tables::Tables;
-use crate::overlay::{Layer, Layers, RoTxn};
+use crate::overlay::{Layer, Layers, Memtable, RoTxn};
 use crate::read::view::View;
 use crate::rows::table::RowTable;
 
@@ -27,33 +28,54 @@ struct Published {
     environment: Environment,
     /// The id of the first transaction that has everything below the layers.
     base_id: usize,
+    memtable: Arc<Memtable>,
     layers: Layers,
     rows: Arc<RowTable>,
-    /// The id and the row table of a direct transaction that is being committed.
-    announced: Option<(usize, Arc<RowTable>)>,
+    announced: Option<Commit>,
+}
+
+/// A transaction that is being committed, and what its views need.
+pub(super) struct Commit {
+    pub(super) id: usize,
+    pub(super) memtable: Arc<Memtable>,
+    /// The row table, if the transaction replaces the active layer too.
+    pub(super) rows: Option<Arc<RowTable>>,
 }
 
 impl Published {
-    fn new(environment: Environment, rows: Arc<RowTable>) -> Self {
+    fn new(environment: Environment, memtable: Arc<Memtable>, rows: Arc<RowTable>) -> Self {
         let base_id = environment.heed().info().last_txn_id;
-        Self { environment, base_id, layers: Layers::default(), rows, announced: None }
+        Self { environment, base_id, memtable, layers: Layers::default(), rows, announced: None }
     }
 
     /// Returns what a view of the transaction `id` needs, unless that is outdated.
-    fn above(&self, environment: &Environment, id: usize) -> Option<(Layers, Arc<RowTable>)> {
+    fn above(
+        &self,
+        environment: &Environment,
+        id: usize,
+    ) -> Option<(Arc<Memtable>, Layers, Arc<RowTable>)> {
         if !self.environment.is_same(environment) || id < self.base_id {
             return None;
         }
-        Some(match &self.announced {
-            Some((direct_id, rows)) if id >= *direct_id => (Layers::default(), Arc::clone(rows)),
-            _ => (self.layers.clone(), Arc::clone(&self.rows)),
+
+        let committed = self.announced.as_ref().filter(|commit| id >= commit.id);
+        let memtable = Arc::clone(committed.map_or(&self.memtable, |commit| &commit.memtable));
+        Some(match committed.and_then(|commit| commit.rows.clone()) {
+            Some(rows) => (memtable, Layers::default(), rows),
+            None => (memtable, self.layers.clone(), Arc::clone(&self.rows)),
         })
     }
 }
 
 impl Gate {
-    pub(crate) fn open(path: &Path, environment: Environment, rows: Arc<RowTable>) -> Self {
-        Self { path: path.into(), published: Mutex::new(Some(Published::new(environment, rows))) }
+    pub(crate) fn open(
+        path: &Path,
+        environment: Environment,
+        memtable: Arc<Memtable>,
+        rows: Arc<RowTable>,
+    ) -> Self {
+        let published = Published::new(environment, memtable, rows);
+        Self { path: path.into(), published: Mutex::new(Some(published)) }
     }
 
     /// Opens a consistent view of the published state.
@@ -62,12 +84,17 @@ impl Gate {
             let environment = self.environment()?;
             let txn = RoTxn::begin(&environment)?;
             let id = txn.base().id();
-            if let Some((layers, rows)) =
+            if let Some((memtable, layers, rows)) =
                 self.with(|published| published.above(&environment, id))?
             {
-                return Ok(View::new(txn.under(layers), rows));
+                return Ok(View::new(txn.with_memtable(memtable).under(layers), rows));
             }
         }
+    }
+
+    /// Returns the memtable of the last commit. Only the writer of the next one may ask.
+    pub(super) fn memtable(&self) -> Result<Arc<Memtable>, Fault> {
+        self.with(|published| Arc::clone(&published.memtable))
     }
 
     /// Returns the environment. It cannot close while the caller holds it.
@@ -103,23 +130,34 @@ impl Gate {
         })
     }
 
-    /// Drops the frozen layer, which the transaction `id` has committed.
-    pub(super) fn release_frozen(&self, id: usize) -> Result<(), Fault> {
+    /// Prepares for views of a transaction that is about to commit.
+    pub(super) fn announce(&self, commit: Commit) -> Result<(), Fault> {
+        self.with(|published| published.announced = Some(commit))
+    }
+
+    /// Ends an attempt to commit the frozen layer. If it succeeded, its memtable replaces the layer.
+    /// Otherwise the next transaction reuses its id, and must not get its memtable.
+    pub(super) fn end_checkpoint(&self) -> Result<(), Fault> {
         let old = self.with(|published| {
-            published.base_id = id;
-            published.layers.frozen.take()
+            let last_id = published.environment.heed().info().last_txn_id;
+            let commit = published.announced.take().filter(|commit| commit.id <= last_id)?;
+            published.base_id = commit.id;
+            Some((
+                mem::replace(&mut published.memtable, commit.memtable),
+                published.layers.frozen.take(),
+            ))
         });
         old.map(drop)
     }
 
-    /// Registers the row table for views of the direct transaction `id`, which is about to commit.
-    pub(super) fn announce(&self, id: usize, rows: Arc<RowTable>) -> Result<(), Fault> {
-        self.with(|published| published.announced = Some((id, rows)))
-    }
-
     /// Shows the last commit of `environment`, without layers. Open views keep what they have.
-    pub(super) fn reset(&self, environment: Environment, rows: Arc<RowTable>) -> Result<(), Fault> {
-        let new = Published::new(environment, rows);
+    pub(super) fn reset(
+        &self,
+        environment: Environment,
+        memtable: Arc<Memtable>,
+        rows: Arc<RowTable>,
+    ) -> Result<(), Fault> {
+        let new = Published::new(environment, memtable, rows);
         self.with(|published| mem::replace(published, new)).map(drop)
     }
 

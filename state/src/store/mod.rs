@@ -175,7 +175,7 @@ impl Store {
             folder,
             options,
             snapshots: opened.snapshots,
-            gate: Gate::open(directory, opened.environment, opened.rows.frozen()),
+            gate: Gate::open(directory, opened.environment, opened.memtable, opened.rows.frozen()),
             health,
             meter: Meter::default(),
             steps,

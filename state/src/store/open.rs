@@ -13,7 +13,7 @@ use crate::files::folder::Folder;
 use crate::files::step::Steps;
 use crate::format::system::{self, AppliedPosition, FORMAT};
 use crate::format::tables::{TABLES_MAX, Tables};
-use crate::overlay::{RoTxn, RwTxn};
+use crate::overlay::{Memtable, RwTxn};
 use crate::read::view::View;
 use crate::rows::table::RowTable;
 use crate::snapshot::BadSnapshot;
@@ -28,6 +28,7 @@ const READERS_MAX: u32 = 4096;
 pub(super) struct Opened {
     pub snapshots: SnapshotStore,
     pub environment: Environment,
+    pub memtable: Arc<Memtable>,
     pub rows: RowTable,
     pub position: AppliedPosition,
 }
@@ -60,12 +61,14 @@ pub(super) fn open(
     // No usable snapshot is ahead of the state any more.
     let applied = position.last.map(|last| last.index);
     recovery::check(options.group, applied, options.log.purged(), applied)?;
-    let txn = RoTxn::begin(&environment)?;
+
+    let txn = tables.load(&environment)?;
+    let memtable = Arc::clone(txn.memtable());
     let rows = RowTable::load(&tables, &txn)?;
     if !options.is_verified {
         parallel::expect_sound(&View::new(txn, rows.frozen()), &environment)?;
     }
-    Ok(Opened { snapshots, environment, rows, position })
+    Ok(Opened { snapshots, environment, memtable, rows, position })
 }
 
 /// Unpacks the newest valid snapshot that is ahead of `position`. Invalid ones are not used again.

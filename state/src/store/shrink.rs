@@ -34,7 +34,7 @@ use crate::files::folder::Workdir;
 use crate::format::system::{self, AppliedPosition};
 use crate::format::tables::Tables;
 use crate::machine::Machine;
-use crate::overlay::{RoTxn, RwTxn};
+use crate::overlay::{Memtable, RwTxn};
 use crate::rows::table::RowTable;
 
 /// How much is written to the copy at a time.
@@ -113,6 +113,7 @@ fn write_file(from: &mut impl Read, to: &Path, written_bytes: &AtomicU64) -> io:
 pub(crate) struct Compacted {
     pub(super) replacement: Replacement,
     pub(super) machine: Machine,
+    pub(super) memtable: Arc<Memtable>,
     pub(super) rows: RowTable,
     pub(super) position: AppliedPosition,
 }
@@ -124,11 +125,12 @@ impl Compacted {
         let replacement = Replacement::open(staging, shared.folder.path(), &options)?;
         let environment = replacement.environment();
         let tables = Tables::create(environment)?;
-        let txn = RoTxn::begin(environment)?;
+        let txn = tables.load(environment)?;
+        let memtable = Arc::clone(txn.memtable());
         let machine = Machine::load(shared.options.group, &tables, &txn)?;
         let rows = RowTable::load(&tables, &txn)?;
         let position = system::read_position(&tables, &txn)?;
-        Ok(Self { replacement, machine, rows, position })
+        Ok(Self { replacement, machine, memtable, rows, position })
     }
 
     /// Applies the queued entries that the copy lacks, and returns their number.
@@ -159,9 +161,10 @@ impl Compacted {
 
     /// Applies entries in one transaction, until that reaches its memory limit.
     fn commit_some<'e>(&mut self, entries: impl Iterator<Item = &'e Entry>) -> Result<(), Fault> {
-        let Self { replacement, machine, rows, position } = self;
+        let Self { replacement, machine, memtable, rows, position } = self;
         let path = replacement.environment().path();
-        let mut txn = RwTxn::direct(replacement.environment())?;
+        let mut txn =
+            RwTxn::alone(replacement.environment(), Arc::clone(memtable), rows.limits.layer_bytes)?;
 
         machine.dedup.written_bytes = 0;
         for entry in entries {
@@ -173,7 +176,10 @@ impl Compacted {
 
         // The state thread has already reported this history.
         rows.history_bytes = 0;
+        txn.spill().or_fault("write copy", path)?;
         rows.write_back(&mut txn)?;
+        *memtable = Arc::clone(txn.memtable());
+
         let last = position.last.expect("entries were applied");
         system::write_applied(&rows.tables, &mut txn, &last)?;
         system::write_membership(&rows.tables, &mut txn, &position.membership)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use std::{io, mem, thread};
+use std::{mem, thread};
 
 use api::{CommandResults, GroupId};
 use disk::fault::OrFault;
@@ -13,11 +13,12 @@ use openraft::EntryPayload;
 use tokio::sync::{mpsc, oneshot};
 
 use super::checkpoint::Checkpoint;
+use super::gate::Commit;
 use super::shrink::Compacted;
 use super::{Applied, Driver, Entry, PERIOD, Shared, open};
 use crate::format::system::{self, AppliedPosition};
 use crate::machine::Machine;
-use crate::overlay::{Finished, Layer, Layers, RoTxn, RwTxn, Spill};
+use crate::overlay::{Finished, Layer, Memtable, RwTxn, Spill};
 use crate::read::view::View;
 use crate::rows::table::RowTable;
 use crate::snapshot::install::Prepared;
@@ -248,20 +249,17 @@ impl StateWorker {
         on_change: &'e dyn Fn(),
     ) -> Result<RwTxn<'e>, Fault> {
         self.rows.limits = shared.limits();
+        let direct = || Ok(RwTxn::direct(environment)?.with_memtable(shared.gate.memtable()?));
         // The node acts on the meta state, so a crash must not undo what was visible (G9).
         if self.is_meta() {
-            return RwTxn::direct(environment);
+            return direct();
         }
 
-        // In this order, a frozen layer that is gone is in the base.
-        let layers = Layers { active: mem::take(&mut self.active), frozen: shared.gate.frozen()? };
-        let read = RoTxn::begin(environment)?.under(layers);
-        let begin = Box::new(|| {
+        let read = shared.gate.view()?.txn.with_active(mem::take(&mut self.active));
+        let begin = Box::new(move || {
             let ready = shared.finish_checkpoint().and_then(|()| shared.release_freed_pages());
-            ready
-                .inspect_err(|fault| shared.health.fail_unless_closing(fault))
-                .map_err(io::Error::from)?;
-            environment.heed().write_txn()
+            ready.inspect_err(|fault| shared.health.fail_unless_closing(fault))?;
+            direct()
         });
         let layer_bytes_max = self.rows.limits.layer_bytes;
         Ok(RwTxn::layered(read, Spill { layer_bytes_max, begin, on_change }))
@@ -306,7 +304,7 @@ impl StateWorker {
 
         self.active = match txn.finish() {
             Finished::Layer(active) => active,
-            Finished::Direct(txn) => return self.commit(txn, dirty_bytes),
+            Finished::Direct(txn, memtable) => return self.commit(txn, memtable, dirty_bytes),
         };
         self.shared.gate.publish(Arc::clone(&self.active), self.rows.frozen())?;
         self.publish();
@@ -327,11 +325,21 @@ impl StateWorker {
     }
 
     /// Commits a direct transaction, which is a checkpoint too.
-    fn commit(&mut self, txn: heed::RwTxn<'_>, dirty_bytes: usize) -> Result<(), Fault> {
+    fn commit(
+        &mut self,
+        txn: heed::RwTxn<'_>,
+        memtable: Arc<Memtable>,
+        dirty_bytes: usize,
+    ) -> Result<(), Fault> {
         self.shared.wait_for_log(&self.position)?;
-        self.shared.gate.announce(txn.id(), self.rows.frozen())?;
+        let rows = Some(self.rows.frozen());
+        self.shared.gate.announce(Commit {
+            id: txn.id(),
+            memtable: Arc::clone(&memtable),
+            rows,
+        })?;
         self.shared.commit(txn, dirty_bytes)?;
-        self.continue_in(self.shared.gate.environment()?)?;
+        self.continue_in(self.shared.gate.environment()?, memtable)?;
         self.publish();
         Ok(())
     }
@@ -347,11 +355,11 @@ impl StateWorker {
 
         let (environment, tables) =
             open::replace(&self.shared.folder, &self.shared.options, &prepared)?;
-        let txn = RoTxn::begin(&environment)?;
+        let txn = tables.load(&environment)?;
         self.rows = RowTable::load(&tables, &txn)?;
         self.position = prepared.position;
         // Readers need not wait for the index of request ids, which can take seconds.
-        self.continue_in(environment)?;
+        self.continue_in(environment, Arc::clone(txn.memtable()))?;
         self.shared.data_files.add();
         if !InjectedBug::InstallByHalves.is_active() {
             self.machine.reload(&tables, &txn)?;
@@ -372,16 +380,20 @@ impl StateWorker {
         self.rows = compacted.rows;
         // The rest of the machine does not refer to the file, and keeps its subscribers.
         self.machine.dedup = compacted.machine.dedup;
-        self.continue_in(environment)?;
+        self.continue_in(environment, compacted.memtable)?;
         self.shared.data_files.add();
         self.publish();
         Ok(())
     }
 
     /// Drops the layers, because the last commit of `environment` has every applied entry.
-    fn continue_in(&mut self, environment: Environment) -> Result<(), Fault> {
+    fn continue_in(
+        &mut self,
+        environment: Environment,
+        memtable: Arc<Memtable>,
+    ) -> Result<(), Fault> {
         self.active = Arc::default();
-        self.shared.gate.reset(environment, self.rows.frozen())?;
+        self.shared.gate.reset(environment, memtable, self.rows.frozen())?;
         self.shared.checkpointer.durable.send_replace(self.position.clone());
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! A test harness that applies entries one at a time to a data machine with its own environment.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::action::Action;
@@ -9,13 +10,14 @@ use api::{
     ApplyError, CollectionId, Command, CommandResult, Content, Epoch, Fingerprint, GroupId, Header,
     Operation, Outcome, Payload, RequestClass, RequestId, ShardId,
 };
+use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use tempfile::TempDir;
 
 use crate::data::verify::{VerifyReport, parallel};
 use crate::dedup::Bounds;
 use crate::machine::Machine;
-use crate::overlay::{RoTxn, RwTxn};
+use crate::overlay::{Memtable, RoTxn, RwTxn};
 use crate::read::ReadError;
 use crate::read::scan::{Position, ScanPart, ScanRequest};
 use crate::read::view::View;
@@ -26,6 +28,7 @@ use crate::tests::{self, Dump};
 pub(super) struct Harness {
     dir: TempDir,
     open: Option<(Environment, RowTable, Machine)>,
+    memtable: Option<Arc<Memtable>>,
     bounds: Bounds,
     /// The stamp of the next entry.
     pub(super) time_ms: u64,
@@ -48,6 +51,7 @@ impl Harness {
         let mut harness = Self {
             dir,
             open: None,
+            memtable: None,
             bounds,
             time_ms: 1_000_000,
             index: 0,
@@ -71,7 +75,8 @@ impl Harness {
             assert!(environment.close(Duration::from_secs(5)));
         }
         let (environment, tables) = tests::open(self.dir.path());
-        let txn = RoTxn::begin(&environment).unwrap();
+        let txn = tables.load(&environment).unwrap();
+        self.memtable = Some(Arc::clone(txn.memtable()));
         let rows = RowTable::load(&tables, &txn).unwrap();
         let mut machine = Machine::load(GroupId(1), &tables, &txn).unwrap();
         machine.dedup.bounds = self.bounds;
@@ -110,9 +115,11 @@ impl Harness {
     /// Applies any payload; a fault leaves the tables as they were.
     pub(super) fn try_apply(&mut self, payload: &Payload) -> Result<Vec<CommandResult>, Fault> {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
-        let mut txn = RwTxn::direct(environment).unwrap();
+        let mut txn = RwTxn::alone(environment, self.memtable.clone().unwrap(), 1 << 20)?;
         let results = machine.apply(rows, &mut txn, self.index + 1, payload)?;
+        txn.spill().or_fault("write layer", environment.path())?;
         rows.write_back(&mut txn)?;
+        self.memtable = Some(Arc::clone(txn.memtable()));
         txn.commit().unwrap();
         self.index += 1;
         self.log.push(payload.clone());
@@ -123,7 +130,7 @@ impl Harness {
     pub(super) fn merged(&self) -> Self {
         let mut other = Self::bounded(self.bounds);
         let (environment, rows, machine) = other.open.as_mut().unwrap();
-        let mut txn = RwTxn::direct(environment).unwrap();
+        let mut txn = direct(environment, other.memtable.as_ref());
         for (index, payload) in (1..).zip(&self.log) {
             machine.apply(rows, &mut txn, index, payload).unwrap();
         }
@@ -135,7 +142,7 @@ impl Harness {
     /// Applies an entry whose transaction is then lost, as in a crash.
     pub(super) fn apply_and_lose(&mut self, content: &Content) {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
-        let mut txn = RwTxn::direct(environment).unwrap();
+        let mut txn = direct(environment, self.memtable.as_ref());
         let payload = Payload::encode(self.time_ms, content);
         machine.apply(rows, &mut txn, self.index + 1, &payload).unwrap();
         rows.write_back(&mut txn).unwrap();
@@ -201,7 +208,8 @@ impl Harness {
     /// A view of what is committed.
     pub(super) fn view(&self) -> View {
         let (environment, rows, _) = self.open.as_ref().unwrap();
-        View::new(RoTxn::begin(environment).unwrap(), rows.frozen())
+        let txn = RoTxn::begin(environment).unwrap().with_memtable(self.memtable.clone().unwrap());
+        View::new(txn, rows.frozen())
     }
 
     /// Reads one row.
@@ -271,9 +279,9 @@ impl Harness {
 
     /// Merges the memtable, and then writes or removes bytes without going through the machine.
     pub(super) fn damage(&mut self, name: &str, key: &[u8], value: Option<&[u8]>) {
+        self.merge_all();
         let (environment, rows, _) = self.open.as_mut().unwrap();
-        let mut txn = RwTxn::direct(environment).unwrap();
-        rows.merge_all(&mut txn);
+        let mut txn = direct(environment, self.memtable.as_ref());
         let (_, table) = rows.tables.named().into_iter().find(|(its, _)| *its == name).unwrap();
         match value {
             Some(value) => table.put(&mut txn, key, value).unwrap(),
@@ -284,14 +292,18 @@ impl Harness {
 
     /// Merges the memtable, and opens the data file, which then has no outdated pages.
     pub(super) fn compacted_file(&mut self) -> std::fs::File {
-        let (environment, rows, _) = self.open.as_mut().unwrap();
-        let mut txn = RwTxn::direct(environment).unwrap();
-        rows.merge_all(&mut txn);
-        txn.commit().unwrap();
-
+        self.merge_all();
         self.install_copy();
         let path = self.dir.path().join("data.mdb");
         std::fs::File::options().read(true).write(true).open(path).unwrap()
+    }
+
+    fn merge_all(&mut self) {
+        let mut txn = direct(&self.open.as_ref().unwrap().0, self.memtable.as_ref());
+        let (base, memtable) = txn.direct_parts().unwrap();
+        memtable.merge_all(base);
+        self.memtable = Some(Arc::clone(txn.memtable()));
+        txn.commit().unwrap();
     }
 
     /// How many requests the machine remembers.
@@ -299,6 +311,10 @@ impl Harness {
         let (.., machine) = self.open.as_ref().unwrap();
         machine.dedup.len()
     }
+}
+
+fn direct<'e>(environment: &'e Environment, memtable: Option<&Arc<Memtable>>) -> RwTxn<'e> {
+    RwTxn::direct(environment).unwrap().with_memtable(Arc::clone(memtable.unwrap()))
 }
 
 /// An entry of commands.

@@ -117,14 +117,12 @@ fn a_damaged_key_does_not_let_its_row_be_created_again() {
 #[test]
 fn a_key_damaged_into_that_of_a_buffered_row_hides_no_row() {
     let (mut harness, file) = filled();
-    // A store buffers rows from its second transaction on.
-    harness.put(SHARD.0, 1, b"other", b"");
     for number in [12, 13] {
         let mut twin = user_key(number);
         twin[1] ^= 0x02;
         harness.put(SHARD.0, COLLECTION.0, &twin, b"");
         let view = harness.view();
-        assert!(view.rows.is_buffered(&view.txn, &key::row(SHARD, COLLECTION, &twin)));
+        assert!(view.txn.memtable().is_buffered(&key::row(SHARD, COLLECTION, &twin)));
 
         with_each_flip(&file, &key::row(SHARD, COLLECTION, &user_key(number)), || {
             let row = view.get(SHARD, COLLECTION, &user_key(number));

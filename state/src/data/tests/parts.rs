@@ -103,9 +103,9 @@ fn the_source_frees_rows_index_entries_counts_and_pages() {
     cluster.step_rows = 500;
     cluster.begin_index(1);
     cluster.settle();
-    // Small entries, so that rows are buffered. Shard 64 stays, and keeps getting writes.
+    // Scattered keys in small entries are buffered. Shard 64 stays, and keeps getting writes.
     for from in (0..3_000).step_by(10) {
-        cluster.write_all(0, (from..from + 10).map(|number| put(number, 400)));
+        cluster.write_all(0, (from..from + 10).map(|number| put(number * 701 % 3_000, 400)));
         cluster.write(64, 1, put(from % 1_000, 400));
     }
     let left = |cluster: &Cluster| {

@@ -57,7 +57,11 @@ pub(crate) fn is_sound(
 ) -> Result<bool, Fault> {
     let ranges = Ranges::new(view)?;
     let rows = &view.rows;
-    let help = || ranges.scan(&View::new(RoTxn::begin(environment)?, Arc::clone(rows)));
+    let memtable = view.txn.memtable();
+    let help = || {
+        let txn = RoTxn::begin(environment)?.with_memtable(Arc::clone(memtable));
+        ranges.scan(&View::new(txn, Arc::clone(rows)))
+    };
 
     let mut report = VerifyReport::default();
     let findings: Vec<Findings> = thread::scope(|scope| {

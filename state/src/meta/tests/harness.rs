@@ -104,7 +104,7 @@ impl Harness {
     }
 
     pub(super) fn view(&self) -> View {
-        View::new(RoTxn::begin(&self.environment).unwrap(), self.rows.frozen())
+        View::new(self.rows.tables.load(&self.environment).unwrap(), self.rows.frozen())
     }
 
     /// Applies payloads in one transaction.

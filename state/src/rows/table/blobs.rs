@@ -1,18 +1,24 @@
 //! Decides which rows are stored as [blobs](crate::format::blob), and writes them.
 //!
-//! Only two or three rows of a kilobyte or more share a leaf, so each would rewrite a random
+//! Only a few rows of half a kilobyte or more share a leaf, so each would rewrite a random
 //! page of a large table. A blob is appended instead, and the memtable buffers its short pointer.
 //! The choice never affects what the rows are, so replicas may make different ones.
 
+use api::RowKind;
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::{Old, RowTable, Target, limits};
+use super::limits::{DirtyPages, branch_pages};
+use super::{Old, RowTable, Target};
 use crate::format::blob::{Pointer, Stored};
+use crate::format::key::Partition;
 use crate::format::row::Row;
 use crate::format::tables::Tables;
-use crate::overlay::{RoTxn, RwTxn};
-use crate::rows::memtable;
+use crate::overlay::RwTxn;
+use crate::overlay::memtable::BUFFERED_BYTES_MAX;
+
+/// The longest row that is never a blob. Several of these share a leaf.
+const INLINE_BYTES_MAX: usize = BUFFERED_BYTES_MAX;
 
 /// The longest blob. Next to the pages of a longer row, its leaf does not matter.
 const BLOB_BYTES_MAX: usize = 32 << 10;
@@ -20,8 +26,7 @@ const BLOB_BYTES_MAX: usize = 32 << 10;
 /// Changes blobs, and counts the changes of the open transaction.
 #[derive(Default)]
 pub(super) struct BlobWriter {
-    changes: usize,
-    written_bytes: usize,
+    pub(super) dirty: DirtyPages,
     /// The last blob that was appended, unless one was removed since. It saves a search.
     appended: Option<Pointer>,
 }
@@ -42,8 +47,8 @@ impl BlobWriter {
         };
 
         let bytes = row.stored_bytes();
-        self.changes += 1;
-        self.written_bytes += bytes;
+        self.dirty.pages += usize::from(old.is_some());
+        self.dirty.written_bytes += bytes;
         tables.meta.put_reserved(txn, pointer.key(), bytes, |space| row.write_to(space))?;
         Ok(pointer)
     }
@@ -54,16 +59,11 @@ impl BlobWriter {
         txn: &mut RwTxn<'_>,
         pointer: Pointer,
     ) -> Result<(), Fault> {
-        self.changes += 1;
+        self.dirty.pages += 1;
         self.appended = None;
         let existed = tables.meta.delete(txn, pointer.key());
         assert!(existed.or_fault("delete blob", tables.path())?, "the blob was just read");
         Ok(())
-    }
-
-    /// Estimates the pages that the open transaction has changed, in bytes.
-    pub(super) fn dirty_bytes(&self, tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<usize> {
-        Ok(limits::dirty_bytes(tables.meta, txn, self.changes)? + self.written_bytes)
     }
 }
 
@@ -76,13 +76,13 @@ impl RowTable {
         old: Option<&Old>,
         new: Option<&Row<'_>>,
     ) -> Result<(), Fault> {
-        let Self { tables, memtable, blobs, is_metered, .. } = self;
+        let is_appended = self.is_appended(target);
+        let Self { tables, dirty, blobs, is_metered, .. } = self;
         assert!(new.is_none_or(|row| row.version > 0), "versions start at 1");
-        let place = old.map(|old| old.location.place);
-        let old_blob = old.and_then(|old| old.location.blob);
+        let old_blob = old.and_then(|old| old.blob);
 
         // A metered entry shows that the cluster has no release left that cannot read blobs.
-        let wants_blob = old_blob.is_some() || (*is_metered && !target.shares_page);
+        let wants_blob = old_blob.is_some() || (*is_metered && !target.is_inline);
         let stored = match new {
             Some(row) if wants_blob && fits_blob(row) => {
                 let pointer = blobs.write(tables, txn, old_blob, row);
@@ -98,18 +98,45 @@ impl RowTable {
         if let Some(pointer) = old_blob {
             blobs.remove(tables, txn, pointer)?;
         }
-        let Some(stored) = stored else {
-            let place = place.expect("a row that is removed must exist");
-            return memtable.remove(tables, txn, target.row_key, place);
-        };
 
-        // A long row is replaced directly, which frees its pages at once.
-        let frees_pages = old_blob.is_none() && old.is_some_and(|old| old.is_long);
-        let directly = target.shares_page || frees_pages;
-        memtable.write(tables, txn, (target.row_key, stored), place, directly)
+        let row_key = target.row_key;
+        let is_short = stored.is_some_and(|stored| stored.bytes() <= BUFFERED_BYTES_MAX);
+        let was_long =
+            old_blob.is_none() && old.is_some_and(|old| old.stored_bytes > BUFFERED_BYTES_MAX);
+        // A buffered row would leave the pages of a long predecessor in use until it is merged.
+        let is_deleted = stored.is_none() || (was_long && is_short);
+
+        if is_deleted || !is_appended {
+            let may_be_buffered = is_short && !is_deleted;
+            dirty.short_puts += usize::from(may_be_buffered);
+            dirty.pages += usize::from(!may_be_buffered) + branch_pages(row_key);
+        }
+        if is_deleted {
+            let existed = tables.rows.delete(txn, row_key).or_fault("delete row", tables.path())?;
+            assert!(existed, "a row that is removed must exist");
+        }
+
+        let Some(stored) = stored else { return Ok(()) };
+        dirty.written_bytes += row_key.len() + stored.bytes();
+        // Write straight into the page, so that a value of several megabytes is copied only once.
+        let written =
+            tables.rows.put_reserved(txn, row_key, stored.bytes(), |space| stored.write_to(space));
+        written.or_fault("write row", tables.path())
+    }
+
+    /// Whether the row is in the change log of an ordered collection, which grows at one end.
+    fn is_appended(&self, target: &Target<'_>) -> bool {
+        let partition = Partition { shard: target.shard, collection: target.collection.base() };
+        target.collection.kind() == Some(RowKind::Change)
+            && self.summary.metadata(partition).is_some_and(|metadata| metadata.ordered)
     }
 }
 
+/// Whether a row may be a blob, or has pages to itself.
+pub(crate) fn is_long(row: &Row<'_>) -> bool {
+    row.stored_bytes() > INLINE_BYTES_MAX
+}
+
 fn fits_blob(row: &Row<'_>) -> bool {
-    memtable::is_long(row) && row.stored_bytes() <= BLOB_BYTES_MAX
+    is_long(row) && row.stored_bytes() <= BLOB_BYTES_MAX
 }

@@ -8,7 +8,7 @@ use api::moves;
 use disk::Fault;
 use disk::fault::OrFault;
 
-use super::{FoundRow, RowKey, RowTable, Target, step_weight};
+use super::{FoundRow, RowKey, RowTable, Rows, step_weight};
 use crate::format::index;
 use crate::format::key::{self, Partition};
 use crate::format::row::{self, Row};
@@ -30,7 +30,7 @@ impl RowTable {
                 .next()
                 .is_none();
             for moves::MovedRow { key, version, value, attributes } in run {
-                let target = Target { shares_page: true, ..self.target(txn, key)? };
+                let target = self.target(txn, key)?;
                 let old = if are_new { None } else { self.locate(txn, key)? };
                 let old = old.map(|row| target.old(&row));
                 let new = (*version > 0).then(|| {
@@ -64,13 +64,13 @@ impl RowTable {
             .and_then(|end_check| end_check.map_or(Ok(()), |check| check()))
             .or_fault("sweep rows", self.tables.path())?;
 
-        let Self { tables, indexed, counts, memtable, blobs, summary, .. } = self;
+        let Self { tables, indexed, counts, blobs, summary, .. } = self;
         let path = tables.path();
         let mut keys = Vec::new();
         let mut entries = Vec::new();
         let mut left = rows_max;
         let mut pointers = Vec::new();
-        let rows = memtable.range(tables, txn, &bounds).or_fault("sweep rows", path)?;
+        let rows = Rows::new(tables, txn, &bounds).or_fault("sweep rows", path)?;
         for found in rows.with_blobs().take(rows_max) {
             let FoundRow { row_key, stored, blob } = found.or_fault("sweep rows", path)?;
             pointers.extend(blob);
@@ -96,7 +96,7 @@ impl RowTable {
         }
         entries.iter().try_for_each(|entry| index::remove(tables, txn, entry))?;
         pointers.into_iter().try_for_each(|pointer| blobs.remove(tables, txn, pointer))?;
-        memtable.remove_run(tables, txn, &keys)?;
+        self.remove_run(txn, &keys)?;
         self.index_changes += entries.len();
         Ok(rows_max - left)
     }
@@ -110,13 +110,13 @@ impl RowTable {
     ) -> Result<bool, Fault> {
         let Some(first) = keys.first() else { return Ok(true) };
         let (shard, collection, _) = self.split(first)?;
-        let Self { tables, counts, memtable, summary, .. } = self;
+        let Self { tables, counts, summary, .. } = self;
         let bounds = (Bound::Included(&first[..]), Bound::Unbounded);
         let path = tables.path();
 
         let record = counts.get(txn, Partition { shard, collection })?;
         let mut left = record.unwrap_or_default();
-        let mut stored = memtable.range(tables, txn, &bounds).or_fault("remove rows", path)?;
+        let mut stored = Rows::new(tables, txn, &bounds).or_fault("remove rows", path)?;
         for row_key in keys {
             let found = stored.next().transpose().or_fault("remove rows", path)?;
             let Some((_, row)) = found.filter(|(found, _)| *found == &row_key[..]) else {
@@ -132,6 +132,15 @@ impl RowTable {
         drop(stored);
 
         *record = (left.rows > 0).then_some(left);
-        memtable.remove_run(tables, txn, keys).map(|()| true)
+        self.remove_run(txn, keys).map(|()| true)
+    }
+
+    /// Removes a run of adjacent, existing rows.
+    fn remove_run(&mut self, txn: &mut RwTxn<'_>, keys: &[RowKey]) -> Result<(), Fault> {
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(()) };
+        let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
+        self.dirty.pages += keys.len();
+        let deleted = self.tables.rows.delete_range(txn, &bounds);
+        deleted.map(drop).or_fault("delete rows", self.tables.path())
     }
 }

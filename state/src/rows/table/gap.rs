@@ -10,13 +10,13 @@ use std::ops::Bound;
 
 use api::ShardId;
 
-use super::RowTable;
+use super::{RowTable, Rows};
 use crate::format::blob::{self, Pointer};
 use crate::format::index;
 use crate::format::key::{self, KeyBounds, Partition};
 use crate::format::row::Row;
 use crate::overlay::{Gap, Key, RoTxn, require};
-use crate::rows::memtable::EndCheck;
+use crate::rows::scan::EndCheck;
 
 impl RowTable {
     /// Fails if damage may be the reason why no row has this key.
@@ -107,8 +107,7 @@ impl RowTable {
             }
 
             // The blob of an outdated pointer may be deleted, or reused by another existing row.
-            let is_outdated = self.memtable.is_buffered(neighbour)
-                || self.tables.rows.has_changed(txn, neighbour);
+            let is_outdated = self.tables.rows.has_changed(txn, neighbour);
             is_outdated && Pointer::parse(stored).is_some() && !is_wanted(stored)
         })
     }
@@ -151,7 +150,7 @@ impl RowTable {
         let past = key::past_prefix(&prefix);
         let end = past.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
 
-        let rows = self.memtable.range(&self.tables, txn, &(Bound::Included(&prefix), end))?;
+        let rows = Rows::new(&self.tables, txn, &(Bound::Included(&prefix), end))?;
         let found = rows.keys().try_fold(0, |count, row_key| row_key.map(|_| count + 1))?;
         Ok(found == self.counted_rows(txn, partition)?)
     }

@@ -41,8 +41,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Divides `memory_bytes`. The remaining parts are for the two frozen copies of the
-    /// memtable: a change of a row copies a node of the map, which is smaller than a quarter page.
+    /// Divides `memory_bytes`. The remaining parts are for the nodes of the memtable's map that a
+    /// checkpoint copies: one for each changed row, which is smaller than a quarter page.
     pub(crate) fn for_memory(memory_bytes: usize) -> Self {
         let part = memory_bytes / 16;
         Self {
@@ -59,6 +59,24 @@ impl Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self::for_memory(MEMORY_BYTES_DEFAULT)
+    }
+}
+
+/// The changes of one table, from which the pages of their checkpoint are estimated.
+#[derive(Default)]
+pub(super) struct DirtyPages {
+    /// The changes that may each touch a page of their own. Appends share their pages.
+    pub(super) pages: usize,
+    /// The other puts, which the memtable may buffer.
+    pub(super) short_puts: usize,
+    pub(super) written_bytes: usize,
+}
+
+impl DirtyPages {
+    pub(super) fn bytes(&self, table: Table, txn: &RoTxn<'_>) -> heed::Result<usize> {
+        let table_pages = table.stat(txn)?.leaf_pages;
+        let pages = self.pages + txn.memtable().pages_of_puts(self.short_puts, table_pages);
+        Ok(dirty_bytes(table, txn, pages)? + self.written_bytes)
     }
 }
 

@@ -73,7 +73,8 @@ mod tests {
     fn a_transaction_can_empty_more_changed_pages_than_lmdb_holds() {
         let dir = tempfile::tempdir().unwrap();
         let (environment, tables) = crate::tests::open(dir.path());
-        let mut txn = RwTxn::direct(&environment).unwrap();
+        let memtable = tables.load(&environment).unwrap().memtable().clone();
+        let mut txn = RwTxn::direct(&environment).unwrap().with_memtable(memtable);
         let mut rows = RowTable::load(&tables, &txn).unwrap();
         for uses_blobs in [false, true] {
             rows.is_metered = uses_blobs;

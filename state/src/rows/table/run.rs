@@ -1,6 +1,6 @@
 //! Detects rows that are written in key order, as by an import or when many rows expire at once.
 //!
-//! Such rows share their pages, so buffering them would only write each of them twice.
+//! Such rows share their pages, so they gain nothing as blobs, and a scan reads them in order.
 
 use crate::format::key::PREFIX_BYTES;
 

@@ -370,12 +370,12 @@ fn a_long_history_does_not_put_a_small_busy_collection_into_the_memtable() {
         let view = group.view();
         let Partition { shard, collection } = PARTITION;
         let row_keys = keys(count).map(|key| crate::format::key::row(shard, collection, &key));
-        row_keys.filter(|row_key| view.rows.is_buffered(&view.txn, row_key)).count()
+        row_keys.filter(|row_key| view.txn.memtable().is_buffered(row_key)).count()
     };
     for _ in 0..40 {
         group.act_all(keys(100).map(|key| set(key, vec![9; 500])));
     }
-    // The rows fill 14 pages.
-    assert_eq!([3, 20, 3, 20].map(|count| buffered(&mut group, count)), [3, 0, 3, 0]);
+    assert_eq!(buffered(&mut group, 2), 2);
+    assert!(buffered(&mut group, 100) < 10);
     group.assert_reproducible();
 }

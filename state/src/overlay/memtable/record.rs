@@ -6,8 +6,6 @@
 //! A band is [`BAND_SHARDS`] adjacent shards, identified by the first one. Its rows are merged
 //! together, and then its older records are deleted as one range.
 
-use crate::format::blob::Stored;
-
 /// The number of shards in a band. With smaller bands, records would be deleted sooner, but each
 /// transaction would append to more pages.
 const BAND_SHARDS: u16 = 64;
@@ -48,15 +46,13 @@ pub(super) fn parse(key: &[u8]) -> Option<(Band, u64)> {
 }
 
 /// Encodes a record, without its seal.
-pub(super) fn encode(row_key: &[u8], row: Option<Stored<'_>>) -> Vec<u8> {
+pub(super) fn encode(row_key: &[u8], row: &[u8]) -> Vec<u8> {
     let key_bytes = u16::try_from(row_key.len()).expect("keys are short");
     // Reserve capacity for the seal too.
-    let mut body = Vec::with_capacity(2 + row_key.len() + row.map_or(0, Stored::bytes) + 8);
+    let mut body = Vec::with_capacity(2 + row_key.len() + row.len() + 8);
     body.extend_from_slice(&key_bytes.to_be_bytes());
     body.extend_from_slice(row_key);
-    if let Some(row) = row {
-        row.write_to(&mut body).expect("writing to a Vec cannot fail");
-    }
+    body.extend_from_slice(row);
     body
 }
 
@@ -71,11 +67,6 @@ mod tests {
     use fuzz::{Taken, Target};
 
     use super::*;
-    use crate::format::row::Row;
-
-    fn row() -> Row<'static> {
-        Row::new(api::CollectionId(1), b"key", 1, b"value")
-    }
 
     #[test]
     fn records_of_neighbouring_shards_are_together() {
@@ -91,20 +82,18 @@ mod tests {
 
     #[test]
     fn the_bytes_of_known_records_never_change() {
-        let (row, mut expected) = (row(), b"\0\x03key".to_vec());
-        assert_eq!(encode(b"key", None), expected);
-        row.write_to(&mut expected).unwrap();
-        assert_eq!(encode(b"key", Some(Stored::Row(&row))), expected);
+        assert_eq!(encode(b"key", b""), b"\0\x03key");
+        assert_eq!(encode(b"key", b"row"), b"\0\x03keyrow");
     }
 
     #[test]
     fn fuzz_recent_records() {
-        let seeds = [encode(b"key", Some(Stored::Row(&row()))), encode(b"key", None)];
+        let seeds = [encode(b"key", b"row"), encode(b"key", b"")];
         Target::new("recent records", seeds).memory(|_| 0).run(|input| {
             match input.decode(|body| decode(body).is_some()) {
                 true => {
                     let (row_key, row) = decode(input.bytes).unwrap();
-                    assert_eq!([&encode(row_key, None), row].concat(), input.bytes);
+                    assert_eq!(encode(row_key, row), input.bytes);
                     Taken::Read
                 }
                 false => Taken::refused("shorter than its key"),

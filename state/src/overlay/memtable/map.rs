@@ -1,26 +1,24 @@
 //! The memtable's map from row keys to record numbers, and the memory that it takes.
 
+use std::ops::Bound;
+
 use imbl::OrdMap;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
-use crate::format::key::KeyBounds;
 use crate::overlay::Key;
 
 /// The memory of one entry, in a node that is only half full.
-const ENTRY_BYTES: usize = 2 * size_of::<(RowKey, u64)>();
-
-/// A row's key in `rows`.
-pub(crate) type RowKey = Key;
+const ENTRY_BYTES: usize = 2 * size_of::<(Key, u64)>();
 
 /// The entries of a [`Map`] in key order.
-pub(super) type Entries<'m> = RangedIter<'m, RowKey, u64, DefaultSharedPtr>;
+pub(super) type Entries<'m> = RangedIter<'m, Key, u64, DefaultSharedPtr>;
 
 /// The number of each buffered row's last record. The map is persistent: a clone takes constant
 /// time, and later changes do not affect it.
 #[derive(Clone, Default)]
 pub(super) struct Map {
-    numbers: OrdMap<RowKey, u64>,
+    numbers: OrdMap<Key, u64>,
     bytes: usize,
 }
 
@@ -29,7 +27,7 @@ impl Map {
         self.numbers.get(row_key).copied()
     }
 
-    pub(super) fn range(&self, bounds: KeyBounds<'_>) -> Entries<'_> {
+    pub(super) fn range(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> Entries<'_> {
         self.numbers.range::<_, [u8]>(bounds)
     }
 
@@ -39,10 +37,19 @@ impl Map {
         }
     }
 
-    pub(super) fn remove(&mut self, row_key: &[u8]) {
-        if self.numbers.remove(row_key).is_some() {
+    /// Returns whether the key was there.
+    pub(super) fn remove(&mut self, row_key: &[u8]) -> bool {
+        // A removal copies shared nodes even if it finds nothing.
+        let exists = self.numbers.contains_key(row_key);
+        if exists {
+            self.numbers.remove(row_key);
             self.bytes -= entry_bytes(row_key);
         }
+        exists
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.numbers.len()
     }
 
     /// The memory that the entries take, at most.
@@ -70,7 +77,7 @@ mod tests {
         assert!(map.range((Unbounded, Unbounded)).map(|(key, _)| key.to_vec()).eq(keys.clone()));
         assert!(keys.iter().all(|key| map.get(key) == Some(key.len() as u64)));
         assert!(map.bytes() > 5 * ENTRY_BYTES + 300);
-        keys.iter().chain(&keys).for_each(|key| map.remove(key));
+        assert_eq!(keys.iter().chain(&keys).filter(|key| map.remove(key)).count(), keys.len());
         assert_eq!(map.bytes(), 0);
     }
 }
