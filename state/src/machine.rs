@@ -120,6 +120,7 @@ impl Machine {
                         batch.run(rows, txn, &mut self.dedup, &command)?
                     });
                 }
+                rows.write_revisions(txn)?;
             }
             // Every replica of the meta group ignores steps that are meant for data groups.
             _ if self.meta.is_some() => {}

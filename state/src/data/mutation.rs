@@ -307,8 +307,8 @@ impl<'a, 't> Mutation<'a, 't> {
             }
         }
         if self.metadata != self.rows.summary.metadata(self.partition) {
-            let value = self.metadata.as_ref().map(Encode::to_bytes);
-            self.set_system(RowKind::Metadata, b"", value.as_deref())?;
+            let version = self.sequence()?;
+            self.rows.set_metadata(self.txn, self.partition, self.metadata, version)?;
         }
         self.sequence = None;
         Ok(self.version.take().is_some())

@@ -245,6 +245,11 @@ impl Summary {
         Some(())
     }
 
+    /// Records metadata of which only the revision has changed.
+    pub(super) fn revise(&mut self, partition: Partition, metadata: Metadata) {
+        self.metadata.insert(partition, metadata);
+    }
+
     /// Starts a partition's key index anew, at its current revision.
     pub(super) fn reset_key_index(&self, partition: Partition) {
         self.keys.reset(partition, indexed_revision(self.metadata(partition)));

@@ -20,8 +20,10 @@ mod cache;
 mod gap;
 pub(crate) mod limits;
 mod loose;
+mod revisions;
 mod run;
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -78,6 +80,8 @@ pub(crate) struct RowTable {
     count_changes: usize,
     user_run: Run,
     undo_run: Run,
+    /// The version of each metadata row whose latest revision is only in the summary.
+    unwritten_revisions: BTreeMap<Partition, u64>,
     /// The changes of `rows` since the last commit.
     dirty: DirtyPages,
     blobs: BlobWriter,
@@ -158,6 +162,7 @@ impl RowTable {
             count_changes: 0,
             user_run: Run::default(),
             undo_run: Run::default(),
+            unwritten_revisions: BTreeMap::new(),
             dirty: DirtyPages::default(),
             blobs: BlobWriter::default(),
         }
@@ -341,6 +346,7 @@ impl RowTable {
 
     /// Makes `txn` and a [frozen](Self::frozen) copy show all changes to a view.
     pub(crate) fn prepare_views(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        assert!(self.unwritten_revisions.is_empty(), "each entry writes its revisions");
         self.count_changes += self.counts.used();
         self.shards.write_back(txn)?;
         self.fences.write_back(txn)?;
