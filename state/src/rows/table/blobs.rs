@@ -18,7 +18,7 @@ use crate::overlay::RwTxn;
 use crate::overlay::memtable::BUFFERED_BYTES_MAX;
 
 /// The longest row that is never a blob. Several of these share a leaf.
-const INLINE_BYTES_MAX: usize = BUFFERED_BYTES_MAX;
+const INLINE_BYTES_MAX: usize = 512;
 
 /// The longest blob. Next to the pages of a longer row, its leaf does not matter.
 const BLOB_BYTES_MAX: usize = 32 << 10;
