@@ -60,7 +60,7 @@ impl Machine {
 
     /// Whether the changes since the last checkpoint have reached their memory limit.
     pub(crate) fn is_full(&self, rows: &RowTable, txn: &RoTxn<'_>) -> Result<bool, Fault> {
-        Ok(self.dirty_bytes(rows, txn)? + 2 * txn.layer_bytes() >= rows.limits.dirty_bytes)
+        Ok(self.dirty_bytes(rows, txn)? + 3 * txn.layer_bytes() >= rows.limits.dirty_bytes)
     }
 
     /// Applies a log entry of any kind, and advances `position` to it.

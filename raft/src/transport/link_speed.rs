@@ -43,7 +43,7 @@ impl LinkSpeed {
         }
     }
 
-    /// Records a read. Returns the bytes per second, if it ends a window in which the link was slow.
+    /// Records a read. Returns the bytes per second, if it ends a window of a slow link.
     pub(super) fn record_read(&mut self, bytes: &[u8]) -> Option<u64> {
         self.position.advance(bytes);
         self.bytes += bytes.len() as u64;

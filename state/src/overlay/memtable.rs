@@ -89,7 +89,9 @@ impl Memtable {
             let record = seal::open(key, value).and_then(record::decode);
             let here = record.filter(|(row_key, _)| Band::for_row(row_key) == band);
             match here.ok_or_else(broken)? {
-                (row_key, []) => drop(memtable.buffered.remove(row_key)),
+                (row_key, []) => {
+                    memtable.buffered.remove(row_key);
+                }
                 (row_key, _) => memtable.buffered.insert(row_key, number),
             }
 

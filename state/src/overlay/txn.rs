@@ -171,7 +171,7 @@ impl<'e> RwTxn<'e> {
         self.write_layer(&layer, spill.on_change)
     }
 
-    /// Writes a layer to a direct transaction in key order, and calls `on_change` after each change.
+    /// Writes a layer to a direct transaction in key order. Calls `on_change` after each change.
     pub(crate) fn write_layer(&mut self, layer: &Layer, on_change: &dyn Fn()) -> heed::Result<()> {
         for changes in layer.tables() {
             let table = changes.table;

@@ -1,9 +1,9 @@
 //! The only interface for reading or changing rows, both user rows and system rows.
 //!
-//! A row is stored in the table `rows` or, if it is long, in a blob. A change also
-//! updates the collection's counts, the value index and the [`Summary`]. [`RowTable`] hides
-//! all of that. Every change of a row goes through `RowTable::replace`, in log order. The only
-//! exception is `bulk`, which removes rows that clients can no longer read.
+//! A row is stored in the table `rows` or, if it is long, in a blob. A change also updates the
+//! collection's counts, the value index and the [`Summary`]. [`RowTable`] hides all of that. Every
+//! change of a row goes through `RowTable::replace`, in log order. The only exception is `bulk`,
+//! which removes rows that clients can no longer read.
 //!
 //! The state thread owns the only mutable row table of a group. It publishes
 //! [`RowTable::frozen`] copies for views. Here, a *transaction* is all that one checkpoint writes.

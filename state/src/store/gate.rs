@@ -135,7 +135,7 @@ impl Gate {
         self.with(|published| published.announced = Some(commit))
     }
 
-    /// Ends an attempt to commit the frozen layer. If it succeeded, its memtable replaces the layer.
+    /// Ends an attempt to commit the frozen layer. If it succeeded, views no longer need the layer.
     /// Otherwise the next transaction reuses its id, and must not get its memtable.
     pub(super) fn end_checkpoint(&self) -> Result<(), Fault> {
         let old = self.with(|published| {

@@ -20,6 +20,9 @@ use crate::overlay::memtable::BUFFERED_BYTES_MAX;
 /// The longest row that is never a blob. Several of these share a leaf.
 const INLINE_BYTES_MAX: usize = 512;
 
+/// A longer blob has pages to itself, and leaves part of the last one empty.
+const SHARED_BYTES_MAX: usize = 2_000;
+
 /// The longest blob. Next to the pages of a longer row, its leaf does not matter.
 const BLOB_BYTES_MAX: usize = 32 << 10;
 
@@ -47,7 +50,7 @@ impl BlobWriter {
         };
 
         let bytes = row.stored_bytes();
-        self.dirty.pages += usize::from(old.is_some());
+        self.dirty.pages += usize::from(old.is_some() || bytes > SHARED_BYTES_MAX);
         self.dirty.written_bytes += bytes;
         tables.meta.put_reserved(txn, pointer.key(), bytes, |space| row.write_to(space))?;
         Ok(pointer)

@@ -25,8 +25,8 @@ const CACHED_BYTES: usize = 1 << 10;
 /// The memory limits of one state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// The memory at which a layer is frozen: its own, that of the next layer, and that of the
-    /// pages that its checkpoint changes.
+    /// The memory at which a layer is frozen: its own, that of the next layer, that of the previous
+    /// one, which readers may still hold, and that of the pages that its checkpoint changes.
     pub(crate) dirty_bytes: usize,
     /// The memory of a layer at which the rest of a large entry goes directly to LMDB.
     pub(crate) layer_bytes: usize,
