@@ -129,6 +129,9 @@ fn only_scattered_rows_are_buffered() {
     assert_eq!(put_all(&subject, every(1, 10_000)), 0, "appended");
     assert_eq!(put_all(&subject, every(2, 5_000)), 0, "dense");
     assert_eq!(put_all(&subject, every(100, 0)), 100, "scattered");
+
+    let one_per_page = (0..400).map(|number| key_in(0, 25 * number));
+    assert_eq!(put_all(&large_table(), one_per_page), 400);
 }
 
 #[test]

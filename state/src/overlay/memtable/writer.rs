@@ -18,6 +18,10 @@ const SHARING_MIN: usize = 8;
 /// may read a page from the disk.
 const SCATTERED_RUN: usize = 8;
 
+/// A table of up to this many pages is written in place if it gets a put for each. In a larger one,
+/// that could change far more pages than [`Memtable::pages_of_puts`] allows for.
+const SMALL_PAGES_MAX: usize = 256;
+
 /// What a row takes in a page, besides its key and value.
 const NODE_BYTES: usize = 10;
 
@@ -37,7 +41,7 @@ impl Memtable {
         on_change: &dyn Fn(),
     ) -> heed::Result<()> {
         let table = self.rows.stat(txn)?;
-        let is_small = table.leaf_pages <= puts.len();
+        let is_small = table.leaf_pages <= puts.len().min(SMALL_PAGES_MAX);
         let page_bytes = table.page_size as usize;
 
         while !puts.is_empty() {
