@@ -78,7 +78,14 @@ async fn wait_repaired(node: &Node, part: &str) {
     })
     .await;
     node.wait_ready(WAIT_MAX).await;
-    assert_eq!(node.client.ok(&Command::get_key("rows", "k")).await.triple().value, VALUE);
+
+    // The group has no leader for as long as its majority needs a node that is still repairing.
+    let response = until("a leader", WAIT_MAX, async || {
+        let response = node.client.response_to(&Command::get_key("rows", "k")).await;
+        if response.status == 503 { Err(response.text()) } else { Ok(response) }
+    })
+    .await;
+    assert_eq!(response.triple().value, VALUE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
