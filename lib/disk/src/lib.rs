@@ -1,8 +1,8 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
 //! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file, and
-//!   system calls in [`ReadAhead`], [`bus_error`] and [`descriptors`] are the only `unsafe` code in
-//!   this crate.
+//!   calls in [`ReadAhead`], [`bus_error`], [`descriptors`] and [`malloc`] are the only `unsafe`
+//!   code in this crate.
 //! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
 //!   the process.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.
@@ -34,6 +34,7 @@ pub mod fault;
 pub mod file;
 pub mod lock;
 pub mod machine;
+pub mod malloc;
 pub mod pages;
 mod prefetch;
 mod preload;
