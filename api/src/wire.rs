@@ -43,7 +43,6 @@ mod generated {
     /// Messages and services of `proto/etcd.proto`.
     pub mod etcd {
         tonic::include_proto!("etcdserverpb");
-        tonic::include_proto!("servers/etcdserverpb");
 
         /// The path prefixes of etcd's gRPC services, including those that rdb does not implement.
         pub const GRPC_PATHS: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
@@ -103,13 +102,11 @@ mod generated {
     /// Messages and services of `proto/etcd_election.proto`.
     pub mod etcd_election {
         tonic::include_proto!("v3electionpb");
-        tonic::include_proto!("servers/v3electionpb");
     }
 
     /// Messages and services of `proto/etcd_lock.proto`.
     pub mod etcd_lock {
         tonic::include_proto!("v3lockpb");
-        tonic::include_proto!("servers/v3lockpb");
     }
 
     /// Messages and services of `proto/gateway.proto`.

@@ -5,47 +5,41 @@ use std::sync::Arc;
 use api::auth::{AuthStore, TokenHash};
 use api::limits::PASSWORD_BYTES_MAX;
 use api::service::ErrorCode;
-use api::wire::etcd::auth_server::Auth;
-use api::wire::etcd::{
-    AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
-};
+use api::wire::etcd::{AuthStatusResponse, AuthenticateRequest, AuthenticateResponse};
 use axum::http::StatusCode;
-use tonic::{Code, Request, Response};
+use tonic::Code;
 
 use super::error::Error;
-use super::services::WaitingCall;
-use super::session::Store;
+use super::session::{Session, Store};
 use crate::auth::credentials::Credentials;
 use crate::auth::identity::Identity;
-use crate::grpc::call::GrpcResult;
 use crate::http::error::HttpError;
 
 const FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
-#[tonic::async_trait]
-impl Auth for WaitingCall {
-    async fn authenticate(
-        &self,
-        request: Request<AuthenticateRequest>,
-    ) -> GrpcResult<AuthenticateResponse> {
-        // Logins wait in a queue of their own.
-        drop(self.take_session());
-        let Some(token) = log_in(&self.store, request.into_inner()).await? else {
-            return Err(throttled_failure(&self.store).await.into());
-        };
-        Ok(Response::new(AuthenticateResponse { header: self.store.header(0), token }))
-    }
+pub(super) async fn authenticate(
+    session: Arc<Session>,
+    request: AuthenticateRequest,
+) -> Result<AuthenticateResponse, Error> {
+    // Logins wait in a queue of their own.
+    let store = Arc::clone(&session.store);
+    drop(session);
 
-    async fn auth_status(&self, _: Request<AuthStatusRequest>) -> GrpcResult<AuthStatusResponse> {
-        let auth = auth_store(&self.store)?;
-        Ok(Response::new(AuthStatusResponse {
-            header: self.store.header(0),
-            enabled: auth.is_some(),
-            // etcd's revision starts at 1.
-            auth_revision: 1 + auth.map_or(0, |auth| auth.version()),
-        }))
-    }
+    let Some(token) = log_in(&store, request).await? else {
+        return Err(throttled_failure(&store).await);
+    };
+    Ok(AuthenticateResponse { header: store.header(0), token })
+}
+
+pub(super) fn status(store: &Store) -> Result<AuthStatusResponse, Error> {
+    let auth = auth_store(store)?;
+    Ok(AuthStatusResponse {
+        header: store.header(0),
+        enabled: auth.is_some(),
+        // etcd's revision starts at 1.
+        auth_revision: 1 + auth.map_or(0, |auth| auth.version()),
+    })
 }
 
 /// Returns the bearer token for a user's name and password, or for a token's name and secret.

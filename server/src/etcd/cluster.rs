@@ -171,6 +171,12 @@ fn is_full(store: &Store, quota: Option<QuotaUsage>) -> bool {
         || checks.iter().any(|check| check.name == Check::STORAGE && check.failure.is_some())
 }
 
+/// Does nothing, because files shrink by themselves.
+pub(super) async fn defragment(session: &Arc<Session>) -> Result<wire::DefragmentResponse, Error> {
+    let header = session.store.header(session.revision().await?);
+    Ok(wire::DefragmentResponse { header })
+}
+
 /// Lists `NOSPACE` while the store [`is_full`]. That ends by itself, so disarming it does nothing.
 pub(super) async fn alarms(
     session: &Arc<Session>,

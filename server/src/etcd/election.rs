@@ -9,108 +9,105 @@ use api::txn::InvalidTxn;
 use api::wire::etcd as wire;
 use api::wire::etcd::compare::{CompareTarget, TargetUnion};
 use api::wire::etcd::request_op::Request as Op;
-use api::wire::etcd_election::election_server::Election;
 use api::wire::etcd_election::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use api::wire::etcd_lock::lock_server::Lock;
 use api::wire::etcd_lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::{Instant, timeout_at};
-use tonic::{Code, Request, Response, Status};
+use tonic::Code;
 
 use super::error::{EMPTY_KEY, Error, LEASE_NOT_FOUND};
-use super::services::WaitingCall;
 use super::session::{Session, Store};
 use super::{keys, lease, txn};
 use crate::call::Access;
-use crate::grpc::call::GrpcResult;
 
 /// The TTL of the lease that a request without one gets.
 const DEFAULT_TTL_SECONDS: i64 = 60;
 
 const NOT_LEADER: &str = "election: not leader";
 
-#[tonic::async_trait]
-impl Lock for WaitingCall {
-    async fn lock(&self, request: Request<LockRequest>) -> GrpcResult<LockResponse> {
-        let LockRequest { name, lease } = request.into_inner();
-        let session = self.take_session();
-        let candidate = candidate(&session, name, lease).await?;
-        let ticket = acquire(session, candidate, self.deadline).await?;
-        let ticket = ticket.ok_or_else(|| failed("mutex: session is expired"))?;
-        let header = self.store.header(ticket.revision);
-        Ok(Response::new(LockResponse { header, key: ticket.key }))
-    }
-
-    async fn unlock(&self, request: Request<UnlockRequest>) -> GrpcResult<UnlockResponse> {
-        let deleted = txn::delete(&self.take_session(), delete(request.into_inner().key)).await?;
-        Ok(Response::new(UnlockResponse { header: deleted.header }))
-    }
+pub(super) async fn lock(
+    session: Arc<Session>,
+    LockRequest { name, lease }: LockRequest,
+    deadline: Option<Instant>,
+) -> Result<LockResponse, Error> {
+    let store = Arc::clone(&session.store);
+    let candidate = candidate(&session, name, lease).await?;
+    let ticket = acquire(session, candidate, deadline).await?;
+    let ticket = ticket.ok_or_else(|| failed("mutex: session is expired"))?;
+    Ok(LockResponse { header: store.header(ticket.revision), key: ticket.key })
 }
 
-#[tonic::async_trait]
-impl Election for WaitingCall {
-    type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
+pub(super) async fn unlock(
+    session: &Arc<Session>,
+    request: UnlockRequest,
+) -> Result<UnlockResponse, Error> {
+    let deleted = txn::delete(session, delete(request.key)).await?;
+    Ok(UnlockResponse { header: deleted.header })
+}
 
-    async fn campaign(&self, request: Request<CampaignRequest>) -> GrpcResult<CampaignResponse> {
-        let CampaignRequest { name, lease, value } = request.into_inner();
-        if value.len() > self.store.state.options.etcd_bytes_max() {
-            return Err(Error::too_large().into());
-        }
-        let session = self.take_session();
-        let candidate = Candidate { value: Some(value), ..candidate(&session, name, lease).await? };
-        let lease = keys::lease_number(candidate.lease);
-        let ticket =
-            acquire(session, candidate, self.deadline).await?.ok_or_else(|| failed(NOT_LEADER))?;
-        let rev = ticket.created.cast_signed();
-        let leader = Some(LeaderKey { name: ticket.lock.name, key: ticket.key, rev, lease });
-        Ok(Response::new(CampaignResponse { header: self.store.header(ticket.revision), leader }))
+pub(super) async fn campaign(
+    session: Arc<Session>,
+    CampaignRequest { name, lease, value }: CampaignRequest,
+    deadline: Option<Instant>,
+) -> Result<CampaignResponse, Error> {
+    let store = Arc::clone(&session.store);
+    if value.len() > store.state.options.etcd_bytes_max() {
+        return Err(Error::too_large());
     }
 
-    async fn proclaim(&self, request: Request<ProclaimRequest>) -> GrpcResult<ProclaimResponse> {
-        let ProclaimRequest { leader, value } = request.into_inner();
-        let leader = required(leader)?;
-        let put = wire::PutRequest {
-            key: leader.key.clone(),
-            value,
-            lease: leader.lease,
-            // A leader's key without a lease would never expire.
-            ignore_lease: leader.lease == 0,
-            ..Default::default()
-        };
+    let candidate = Candidate { value: Some(value), ..candidate(&session, name, lease).await? };
+    let lease = keys::lease_number(candidate.lease);
+    let ticket = acquire(session, candidate, deadline).await?.ok_or_else(|| failed(NOT_LEADER))?;
+    let rev = ticket.created.cast_signed();
+    let leader = Some(LeaderKey { name: ticket.lock.name, key: ticket.key, rev, lease });
+    Ok(CampaignResponse { header: store.header(ticket.revision), leader })
+}
 
-        let done = txn::txn(&self.take_session(), if_leading(leader, Op::RequestPut(put))).await?;
-        if !done.succeeded {
-            return Err(failed(NOT_LEADER).into());
-        }
-        Ok(Response::new(ProclaimResponse { header: done.header }))
-    }
+pub(super) async fn proclaim(
+    session: &Arc<Session>,
+    ProclaimRequest { leader, value }: ProclaimRequest,
+) -> Result<ProclaimResponse, Error> {
+    let leader = required(leader)?;
+    let put = wire::PutRequest {
+        key: leader.key.clone(),
+        value,
+        lease: leader.lease,
+        // A leader's key without a lease would never expire.
+        ignore_lease: leader.lease == 0,
+        ..Default::default()
+    };
 
-    async fn resign(&self, request: Request<ResignRequest>) -> GrpcResult<ResignResponse> {
-        let leader = required(request.into_inner().leader)?;
-        let op = Op::RequestDeleteRange(delete(leader.key.clone()));
-        let done = txn::txn(&self.take_session(), if_leading(leader, op)).await?;
-        Ok(Response::new(ResignResponse { header: done.header }))
+    let done = txn::txn(session, if_leading(leader, Op::RequestPut(put))).await?;
+    if !done.succeeded {
+        return Err(failed(NOT_LEADER));
     }
+    Ok(ProclaimResponse { header: done.header })
+}
 
-    async fn leader(&self, request: Request<LeaderRequest>) -> GrpcResult<LeaderResponse> {
-        let lock = lock_name(&self.store, request.into_inner().name)?;
-        let session = self.take_session();
-        let leader = session.run(Access::Read, |session, call, _| async move {
-            session.guard.election_leader(call, lock).await
-        });
-        let response = leader_response(&self.store, leader.await?);
-        Ok(Response::new(response.ok_or_else(|| failed("election: no leader"))?))
-    }
+pub(super) async fn resign(
+    session: &Arc<Session>,
+    request: ResignRequest,
+) -> Result<ResignResponse, Error> {
+    let leader = required(request.leader)?;
+    let op = Op::RequestDeleteRange(delete(leader.key.clone()));
+    let done = txn::txn(session, if_leading(leader, op)).await?;
+    Ok(ResignResponse { header: done.header })
+}
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> GrpcResult<Self::ObserveStream> {
-        let responses = observe(&self.take_session(), request.into_inner()).await?;
-        Ok(Response::new(responses.err_into().boxed()))
-    }
+pub(super) async fn leader(
+    session: &Arc<Session>,
+    request: LeaderRequest,
+) -> Result<LeaderResponse, Error> {
+    let lock = lock_name(&session.store, request.name)?;
+    let leader = session.run(Access::Read, |session, call, _| async move {
+        session.guard.election_leader(call, lock).await
+    });
+    leader_response(&session.store, leader.await?).ok_or_else(|| failed("election: no leader"))
 }
 
 /// Streams each value of each leader. The stream counts as a watch.

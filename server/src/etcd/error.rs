@@ -3,8 +3,6 @@
 //! An error that etcd does not have keeps rdb's text, which says what to do about it.
 
 use std::borrow::Cow;
-use std::error::Error as _;
-use std::sync::Arc;
 
 use api::service::ErrorCode;
 use api::txn::InvalidTxn;
@@ -162,21 +160,10 @@ impl From<HttpError> for Error {
     }
 }
 
-/// The status carries the error through tonic, as its source.
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let (code, text) = error.status();
-        let mut status = Self::new(code, text);
-        status.set_source(Arc::new(error));
-        status
-    }
-}
-
-/// A status without an error is tonic's own, for a message that it could not decode.
-impl From<Status> for Error {
-    fn from(status: Status) -> Self {
-        let carried = status.source().and_then(|source| source.downcast_ref::<Self>());
-        carried.cloned().unwrap_or_else(|| Self::invalid(status.message().to_owned()))
+        Self::new(code, text)
     }
 }
 

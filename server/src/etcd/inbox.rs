@@ -7,15 +7,14 @@ use api::service::ErrorCode;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::{Buf, Bytes, BytesMut};
+use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use runtime::budget::{MemoryBudget, Reservation};
 use tokio::time::timeout;
 
 use super::error::{Error, TOO_MANY_OPS};
 use super::method::{Method, Protocol};
-use super::output::EncodedStream;
 use super::{gzip, json};
 use crate::framing::intake::{Intake, PREFIX_BYTES, Unread, split_grpc};
 use crate::http::error::HttpError;
@@ -95,15 +94,6 @@ impl EtcdInbox {
     pub(super) fn stream<M: Message + Default + 'static>(
         self,
     ) -> BoxStream<'static, Result<M, Error>> {
-        self.encoded().and_then(|message| std::future::ready(super::decode(message))).boxed()
-    }
-
-    /// Like [`Self::stream`], but encodes the requests again, without their unknown fields.
-    pub(super) fn known_fields<M: Message + Default + 'static>(self) -> EncodedStream {
-        self.stream::<M>().map_ok(|message| message.encode_to_vec().into()).boxed()
-    }
-
-    fn encoded(self) -> EncodedStream {
         let messages = stream::try_unfold(self, |mut inbox| async move {
             if inbox.splitter.gzip_budget.is_some() {
                 // One frame may hold many messages that each expand to the limit.
@@ -111,7 +101,7 @@ impl EtcdInbox {
             }
             let message = inbox.next().await?;
             drop(inbox.intake.take());
-            Ok(message.map(|message| (message, inbox)))
+            Ok(message.map(decode).transpose()?.map(|message| (message, inbox)))
         });
         messages.boxed()
     }
@@ -119,6 +109,10 @@ impl EtcdInbox {
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Error>> {
         self.intake.next(|buffer| self.splitter.split(buffer))
     }
+}
+
+pub(super) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Error> {
+    M::decode(message).map_err(|error| Error::invalid(error.to_string()))
 }
 
 impl Splitter {

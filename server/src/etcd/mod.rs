@@ -4,7 +4,7 @@
 //! texts, sorting and watch ids, and the service decides everything about data.
 //!
 //! * [`method`] lists the methods with their paths and permissions.
-//! * [`services`] implements tonic's traits.
+//! * [`dispatch`] calls them.
 //! * [`inbox`] and [`output`] read and write messages in either protocol, which [`json`] converts.
 //!   [`gzip`] decompresses requests.
 //!   [`rows`] renders the large ones in segments.
@@ -19,6 +19,7 @@
 mod auth;
 mod backoff;
 mod cluster;
+mod dispatch;
 mod election;
 mod error;
 mod gzip;
@@ -35,7 +36,6 @@ mod probe;
 mod range;
 mod rows;
 mod selection;
-mod services;
 mod session;
 mod snapshot;
 mod txn;
@@ -55,15 +55,10 @@ use axum::http::request::Parts;
 use axum::http::{Method as HttpMethod, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
-use prost::Message;
-use runtime::budget::Reservation;
 use tokio::time::Instant;
 
 use crate::activity::{Keys, Trace};
 use crate::call::Access;
-use crate::framing::txn::check_txn;
 use crate::guard::Guard;
 use crate::http::context::{Listener, RequestContext};
 use crate::http::error::HttpError;
@@ -76,11 +71,7 @@ use meter::MeteredCall;
 use method::{Method, Protocol};
 use output::Output;
 use probe::Probe;
-use services::EtcdCall;
 use session::{Session, Store};
-
-/// The field of `RequestOp` that holds a nested transaction.
-const NESTED_TXN: &[u32] = &[4];
 
 /// What serves one of etcd's paths.
 #[derive(Clone, Copy)]
@@ -196,6 +187,11 @@ impl Exchange {
         Instant::now().checked_add(timeout.unwrap_or_default())
     }
 
+    /// Returns the deadline of a call that may wait for long, and frees its headers.
+    fn into_deadline(self) -> Option<Instant> {
+        self.deadline()
+    }
+
     async fn call(self, method: Method, body: Body, trace: &Arc<Trace>) -> Result<Response, Error> {
         if wire::is_endless(self.head.uri.path()) && self.context.is_relayed {
             return Err(relayed::no_streams().into());
@@ -236,17 +232,8 @@ impl Exchange {
 
         let output = match method {
             Method::Watch => Output::Watch(watch::serve(store, &guard, inbox, &self.head.headers)?),
-            // JSON sends each response as a chunk, and tonic would join them.
-            Method::LeaseKeepAlive if protocol == Protocol::Json => {
-                let responses = lease::keep_alive(store, &guard, inbox.stream())?;
-                Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
-            }
             Method::LeaseKeepAlive => {
-                let session = Session::new(store, guard, Reservation::default());
-                let call = EtcdCall { exchange: self, session };
-                let requests = inbox.known_fields::<wire::LeaseKeepAliveRequest>();
-                let response = Box::pin(call.serve(method, requests)).await?;
-                return Ok(response.into_response());
+                Output::stream(lease::keep_alive(store, &guard, inbox.stream())?)
             }
             _ => {
                 let (request, reservation) = if method == Method::Authenticate {
@@ -257,40 +244,13 @@ impl Exchange {
                 };
                 // Its buffer would keep the request in memory while a lock waits.
                 drop(inbox);
-                self.unary(method, Session::new(store, guard, reservation), request).await?
+
+                let session = Session::new(store, guard, reservation);
+                let output = dispatch::call(self, method, session, request).await;
+                if method.op() == "lock" { output.map_err(election::recode)? } else { output? }
             }
         };
 
         output.respond(method, protocol, &outlet).await
     }
-
-    async fn unary(
-        self,
-        method: Method,
-        session: Arc<Session>,
-        request: Bytes,
-    ) -> Result<Output, Error> {
-        Ok(match method {
-            Method::Range => range::range(&session, decode(request)?).await?,
-            Method::RangeStream => {
-                Box::pin(range::range_stream(&session, decode(request)?)).await?
-            }
-            Method::Put => txn::put(&session, decode(request)?).await?.into(),
-            Method::Snapshot => Box::pin(snapshot::snapshot(&session)).await?,
-            Method::Txn => {
-                check_txn(&request, NESTED_TXN, self.state.options.etcd_total_ops_max())?;
-                txn::txn(&session, decode(request)?).await?.into()
-            }
-            Method::Observe => {
-                let responses = Box::pin(election::observe(&session, decode(request)?)).await?;
-                let responses = leader::supervise(Arc::clone(&session.store), responses);
-                Output::Stream(responses.map_ok(|message| message.encode_to_vec().into()).boxed())
-            }
-            _ => Box::pin(EtcdCall { exchange: self, session }.unary(method, request)).await?,
-        })
-    }
-}
-
-fn decode<M: Message + Default>(message: Bytes) -> Result<M, Error> {
-    M::decode(message).map_err(|error| Error::invalid(error.to_string()))
 }

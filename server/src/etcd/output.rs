@@ -28,7 +28,7 @@ use crate::http::reply::Reply;
 const JSON: &str = "application/json";
 
 /// Encoded messages, or parts of one. An error ends them.
-pub(super) type EncodedStream = BoxStream<'static, Result<Bytes, Error>>;
+type EncodedStream = BoxStream<'static, Result<Bytes, Error>>;
 
 /// The keys of a range. A page stays reserved until the next is requested. An error ends them.
 pub(super) type PageStream = BoxStream<'static, Result<Vec<KeyValue>, Error>>;
@@ -76,6 +76,12 @@ impl<M: Message> From<M> for Output {
 }
 
 impl Output {
+    pub(super) fn stream<M: Message + 'static>(
+        messages: BoxStream<'static, Result<M, Error>>,
+    ) -> Self {
+        Self::Stream(messages.map_ok(|message| message.encode_to_vec().into()).boxed())
+    }
+
     pub(super) async fn respond(
         self,
         method: Method,
@@ -138,7 +144,7 @@ pub(super) fn error(protocol: Protocol, error: &Error) -> Response {
 }
 
 /// Starts a gRPC message that continues for `more` bytes after `start`.
-pub(super) fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
+fn framed(start: &[u8], more: usize) -> Result<Vec<u8>, Error> {
     // Go's client accepts no longer message, and etcd sends none.
     let length = i32::try_from(start.len() + more).map_err(|_| {
         Error::new(Code::ResourceExhausted, "the response exceeds 2 GiB; read it in pages")

@@ -267,7 +267,8 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::etcd::{NESTED_TXN, decode};
+    use crate::etcd::dispatch::NESTED_TXN;
+    use crate::etcd::inbox::decode;
     use crate::framing::txn::check_txn;
     use crate::options::ETCD_TXN_OPS_DEFAULT;
 
