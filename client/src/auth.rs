@@ -44,8 +44,8 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 use crate::response::json;
 

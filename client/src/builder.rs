@@ -10,16 +10,10 @@ use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::redirect::Policy as Redirects;
 use reqwest::{Certificate, Identity, Url};
 
-use crate::calls::Client;
+use crate::handle::Client;
 use crate::retry::Policy;
+use crate::settings::Settings;
 use crate::trace::{Step, Trace};
-
-/// The default timeout of a call, including all its attempts.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
-
-/// The default timeout of one attempt. It is longer than an election, and a node that hangs delays
-/// a call by this much.
-const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3);
 
 /// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,17 +49,6 @@ pub struct Builder {
     identity: Option<Pem>,
     skip_verify: bool,
     settings: Settings,
-}
-
-/// The settings for authentication, timeouts, retries and tracing.
-#[derive(Clone, Debug)]
-pub(crate) struct Settings {
-    pub(crate) timeout: Duration,
-    pub(crate) attempt_timeout: Duration,
-    pub(crate) policy: Policy,
-    pub(crate) trace: Trace,
-    /// The value of the `Authorization` header.
-    pub(crate) bearer: Option<HeaderValue>,
 }
 
 /// A certificate and its private key in one PEM bundle. The `Debug` output hides the key.
@@ -129,15 +112,11 @@ pub enum BuildError {
     },
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            timeout: TIMEOUT_DEFAULT,
-            attempt_timeout: ATTEMPT_TIMEOUT_DEFAULT,
-            policy: Policy::default(),
-            trace: Trace::default(),
-            bearer: None,
-        }
+impl Client {
+    /// Returns a builder with the default settings.
+    #[must_use]
+    pub fn builder() -> Builder {
+        Builder::default()
     }
 }
 

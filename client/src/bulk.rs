@@ -13,9 +13,10 @@ pub use api::schedule::{Backups, NodeBackups, StoredBackup};
 use bytes::Bytes;
 use reqwest::Method;
 
-use crate::calls::{Client, Range};
+use crate::calls::Range;
 use crate::entry::Entries;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 
 /// One page of rows from [`Client::pairs`]. Superseded by [`Listing`](crate::Listing).

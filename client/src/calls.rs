@@ -1,47 +1,21 @@
-//! Defines [`Client`] and its methods for rows and collections, which use `POST /command`.
+//! The methods of [`Client`] for rows and collections, which use `POST /command`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::row::{LeaseId, Lifetime};
-use reqwest::Url;
 
 use crate::attempt::{Attempt, Failed, classify, command};
-use crate::builder::{Builder, Settings};
 use crate::entry::millis;
 use crate::error::Error;
-use crate::execute::{Shared, random_key};
+use crate::execute::random_key;
+use crate::handle::Client;
 use crate::locate::{Held, Located};
 use crate::request::{Payload, Request};
-use crate::response::{Page, Response, Row, Written};
+use crate::response::{Page, Response, Written};
+use crate::row::Row;
 
 /// The `consistency` value of a stale read.
 pub(crate) const STALE: &str = "stale";
-
-/// A client for one rdb cluster. Create it with [`Client::builder`].
-///
-/// Cloning is cheap. Clones share their connections and their retry budget, so create one client
-/// and clone it for each task.
-///
-/// Read and write rows through [`Client::kv`], which takes any bytes. The client's own methods for
-/// rows, such as [`Client::find`], take only text, and no empty values. Unlike the handle,
-/// [`Client::delete`] returns the deleted value, and [`Client::cas`] the conflicting one.
-///
-/// Unless its documentation says otherwise, a method retries temporary failures by itself, and a
-/// write takes effect at most once per call. Methods list only the errors that are specific to
-/// them. See [errors and retries](crate#errors-and-retries) for the others, and for when it is safe
-/// to repeat a call.
-#[derive(Clone, Debug)]
-pub struct Client {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) stale: bool,
-    pub(crate) waits_when_throttled: bool,
-    pub(crate) key: Option<Arc<str>>,
-    /// The lifetime of the rows that this client writes.
-    pub(crate) lifetime: Lifetime,
-    /// A further limit on the timeout of one attempt.
-    pub(crate) attempt_max: Duration,
-}
 
 /// The condition under which [`Client::cas`] writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,24 +47,6 @@ pub struct Range<'r> {
 }
 
 impl Client {
-    /// Returns a builder with the default settings.
-    #[must_use]
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
-    pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
-        let shared = Shared::new(http, urls, settings);
-        Self {
-            shared: Arc::new(shared),
-            stale: false,
-            waits_when_throttled: false,
-            key: None,
-            lifetime: Lifetime::Forever,
-            attempt_max: Duration::MAX,
-        }
-    }
-
     /// Returns a client whose reads of rows may be stale.
     ///
     /// A node serves a stale read from its own replica without contacting the leader, so the read

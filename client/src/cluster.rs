@@ -33,8 +33,8 @@ pub use api::{ShardId, ShardSet};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::{RestRequest, UPGRADE_PENDING};
 
 impl Client {

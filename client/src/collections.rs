@@ -7,9 +7,9 @@ use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::calls::Client;
 use crate::entry::millis;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 
 /// How a collection's rows are spread over shards. It is fixed when the collection is created.

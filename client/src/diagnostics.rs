@@ -10,8 +10,8 @@ use serde_json::json;
 use api::activity::LogOverridden;
 
 use crate::attempt::{Failed, Received};
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::{ErrorHistory, RestRequest, at};
 use crate::response;
 

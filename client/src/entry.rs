@@ -1,4 +1,4 @@
-//! Rows with their lifetimes and revisions, and the methods of [`Client`] that return them.
+//! Rows with their lifetimes and revisions.
 
 use std::time::Duration;
 
@@ -6,14 +6,9 @@ use api::row::{LeaseId, Lifetime};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use reqwest::header::HeaderMap;
 use serde::{Deserialize, Deserializer};
 
-use crate::calls::{Client, Range};
 use crate::error::Error;
-use crate::keys::Keys;
-use crate::request::Payload;
-use crate::response::header;
 
 /// A row with everything that the cluster records about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -36,7 +31,7 @@ pub struct Entry {
     pub writes: Option<u64>,
 }
 
-/// One page of rows from [`Client::entries`]. Superseded by [`Listing`].
+/// One page of rows from `Client::entries`. Superseded by [`Listing`].
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
@@ -64,7 +59,7 @@ pub struct Listing {
     pub revision: Option<u64>,
 }
 
-/// The options of [`Client::list`]. The default lists every row with its value.
+/// The options of `Client::list`. The default lists every row with its value.
 /// Superseded by the options of [`Scan`](crate::kv::Scan).
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -145,18 +140,6 @@ impl TryFrom<WireRow> for Entry {
 }
 
 impl Entry {
-    /// Reads the fields that a response about one row has in its headers.
-    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
-        Self {
-            version: header(headers, "rdb-version").unwrap_or_default(),
-            ttl: header(headers, "rdb-ttl-ms").map(Duration::from_millis),
-            lease: header(headers, "rdb-lease"),
-            created: header(headers, "rdb-created"),
-            writes: header(headers, "rdb-writes"),
-            ..Self::default()
-        }
-    }
-
     /// Checks that the response to a successful write echoes the requested lifetime.
     pub(crate) fn confirms(&self, lifetime: Lifetime) -> Result<(), Error> {
         match (lifetime, self.ttl, self.lease) {
@@ -169,112 +152,6 @@ impl Entry {
                     .to_owned(),
             }),
         }
-    }
-}
-
-impl Client {
-    /// Reads a text row with its TTL, lease and revisions. Superseded by
-    /// [`Kv::get`](crate::Kv::get).
-    #[doc(hidden)]
-    pub async fn entry(&self, collection: &str, key: &str) -> Result<Option<Entry>, Error> {
-        self.read_entry(collection, Payload { key: Some(key), ..Payload::default() }).await
-    }
-
-    /// Looks up a value like [`Self::get_value`], with its TTL, lease and revisions.
-    pub async fn value_entry(&self, collection: &str, value: &str) -> Result<Option<Entry>, Error> {
-        self.read_entry(collection, Payload { value: Some(value), ..Payload::default() }).await
-    }
-
-    async fn read_entry<'r>(
-        &self,
-        collection: &'r str,
-        payload: Payload<'r>,
-    ) -> Result<Option<Entry>, Error> {
-        let response = self.read("get", collection, payload).await?;
-        let key = Bytes::from(response.body.key);
-        let value = response.body.value.into();
-        Ok((!key.is_empty()).then_some(Entry { key, value, ..response.attributes }))
-    }
-
-    /// Reads a row as it was at `revision`. Superseded by
-    /// [`Get::revision`](crate::kv::Get::revision).
-    #[doc(hidden)]
-    pub async fn entry_at(
-        &self,
-        collection: &str,
-        key: &str,
-        revision: u64,
-    ) -> Result<Option<Entry>, Error> {
-        self.kv(collection).get(key).revision(revision).await
-    }
-
-    /// Returns one page of the rows whose keys are in `range`. Superseded by
-    /// [`Scan::page`](crate::kv::Scan::page).
-    #[doc(hidden)]
-    pub async fn entries(
-        &self,
-        collection: &str,
-        range: Range<'_>,
-        revision: Option<u64>,
-    ) -> Result<Entries, Error> {
-        let options = ListOptions { revision, ..ListOptions::default() };
-        let Listing { rows, cursor, revision, .. } = self.list(collection, range, options).await?;
-        Ok(Entries { rows, cursor, revision })
-    }
-
-    /// Returns one page, with keys grouped by a delimiter or without values. Superseded by
-    /// [`Scan::page`](crate::kv::Scan::page).
-    #[doc(hidden)]
-    pub async fn list(
-        &self,
-        collection: &str,
-        range: Range<'_>,
-        options: ListOptions<'_>,
-    ) -> Result<Listing, Error> {
-        let mut scan = self.kv(collection).scan(range.keys()).revision(options.revision);
-        if let Some(delimiter) = options.delimiter {
-            scan = scan.delimiter(delimiter);
-        }
-        if options.keys_only {
-            scan = scan.keys_only();
-        }
-        scan.page_size(range.limit).cursor(range.cursor).page().await
-    }
-
-    /// Counts the rows whose keys are in `range`, ignoring its limit and cursor. Superseded by
-    /// [`Kv::count`](crate::Kv::count).
-    #[doc(hidden)]
-    pub async fn count(
-        &self,
-        collection: &str,
-        range: Range<'_>,
-        revision: Option<u64>,
-    ) -> Result<Count, Error> {
-        self.kv(collection).count(range.keys()).revision(revision).await
-    }
-
-    /// Writes any bytes, and returns the version. Superseded by [`Kv::put`](crate::Kv::put).
-    #[doc(hidden)]
-    pub async fn put_bytes(
-        &self,
-        collection: &str,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<u64, Error> {
-        Ok(self.kv(collection).put(key, value).await?.version)
-    }
-}
-
-impl Range<'_> {
-    fn keys(&self) -> Keys {
-        let mut keys = self.prefix.map_or_else(Keys::all, Keys::prefix);
-        if !self.start.is_empty() {
-            keys = keys.with_start(self.start);
-        }
-        if let Some(end) = self.end {
-            keys = keys.with_end(end);
-        }
-        keys
     }
 }
 

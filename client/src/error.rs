@@ -2,7 +2,7 @@
 
 use api::Applied;
 
-use crate::response::Row;
+use crate::row::Row;
 
 /// The error code for a request above a rate limit of the caller's role.
 pub(crate) const RATE_LIMITED: &str = "rate_limited";

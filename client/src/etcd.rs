@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::attempt::{Failed, Received, command, parse_error};
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RESERVED;
 use crate::response::{header, json};
 

@@ -15,9 +15,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::attempt::{Failed, command, lost, receive, transport_failure};
-use crate::calls::Client;
 use crate::error::Error;
 use crate::execute::random_key;
+use crate::handle::Client;
 use crate::manage::{ErrorHistory, RESERVED, at, check_path};
 use crate::retry::Trouble;
 use crate::trace::Step;

@@ -6,8 +6,8 @@
 use reqwest::{Method, StatusCode};
 
 use crate::attempt::{Received, wrong_status};
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 
 /// The kind of health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,8 +33,9 @@ use self::mutation::{Mutation, Operation};
 pub use self::read::{CountRows, Get};
 pub use self::scan::Scan;
 pub use self::write::{Append, Delete, Deleted, Increment, Put, Stored, Update, Updated};
-use crate::calls::{Client, STALE};
+use crate::calls::STALE;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::keys::Keys;
 
 /// A handle for the rows of one collection. Create it with [`Client::kv`]. Cloning is cheap.

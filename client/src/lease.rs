@@ -19,9 +19,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::calls::Client;
 use crate::entry::{Encoding, millis};
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 use crate::response::json;
 

@@ -3,8 +3,8 @@
 use reqwest::Method;
 use serde::Deserialize;
 
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 
 /// The limits that a node enforces. Any role with at least one rule may read them.

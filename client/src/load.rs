@@ -14,9 +14,9 @@ use bytes::Bytes;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::calls::Client;
 use crate::entry::millis;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 
 /// The maximum number of rows or leases in one call.

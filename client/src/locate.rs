@@ -1,7 +1,8 @@
 //! The results of the calls that report where a row is stored, and what each node has of it.
 
 use crate::error::Error;
-use crate::response::{Response, Row};
+use crate::response::Response;
+use crate::row::Row;
 
 /// A row and its location, as returned by [`Client::locate`](crate::Client::locate).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -34,10 +34,10 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::calls::Client;
 use crate::entry::Encoding;
 use crate::error::{Error, absent};
 use crate::feed::Feed;
+use crate::handle::Client;
 use crate::lease::{Lease, Loss, RETRY_PAUSE, State};
 use crate::manage::RestRequest;
 

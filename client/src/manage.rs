@@ -17,8 +17,8 @@ use tokio::time::sleep;
 
 use crate::attempt::{Failed, Received, command, parse_error, send};
 use crate::builder::secret;
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::response::{header, json};
 use crate::retry::Trouble;
 

@@ -1,6 +1,7 @@
 //! Parses responses from `/command` into rows, write results and pages.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use api::row::LeaseId;
 use reqwest::header::HeaderMap;
@@ -9,22 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::entry::Entry;
 use crate::error::Error;
-
-/// A row of a collection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
-    /// The row's key.
-    pub key: String,
-    /// The row's value.
-    ///
-    /// `None` means that the row has a value that the response omits: the value is not UTF-8, the
-    /// caller lacks permission to read it, or the response is a replay and the value was too long
-    /// for the cluster to remember.
-    pub value: Option<String>,
-    /// The row's version, which increases whenever the row is written. It is `None` in a [`Page`],
-    /// because scans do not report versions.
-    pub version: Option<u64>,
-}
+use crate::row::Row;
 
 /// The result of a successful write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,5 +129,19 @@ impl Response {
 
     fn value(&self) -> Option<String> {
         (!self.value_left_out).then(|| self.body.value.clone())
+    }
+}
+
+impl Entry {
+    /// Reads the fields that a response about one row has in its headers.
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+        Self {
+            version: header(headers, "rdb-version").unwrap_or_default(),
+            ttl: header(headers, "rdb-ttl-ms").map(Duration::from_millis),
+            lease: header(headers, "rdb-lease"),
+            created: header(headers, "rdb-created"),
+            writes: header(headers, "rdb-writes"),
+            ..Self::default()
+        }
     }
 }

@@ -10,8 +10,8 @@ pub use api::snapshot::{Goal, SnapshotRequested};
 use reqwest::{Method, StatusCode};
 
 use crate::attempt::parse_error;
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::response::json;
 
 /// One endpoint's result from [`Client::ask_snapshots`].

@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::attempt::{Failed, Received, parse_error, wrong_status};
-use crate::calls::Client;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::response::json;
 
 const PATH: &str = "/v1/status";

@@ -43,9 +43,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Endpoint;
 
-use crate::builder::Settings;
 use crate::error::Error;
-use crate::response;
+use crate::row;
+use crate::settings::Settings;
 use driver::Driver;
 use pending::{LastFailure, PendingCall};
 
@@ -289,7 +289,7 @@ fn written(key: &[u8], result: StreamResult) -> Result<Written, Error> {
     let StreamResult::Written(response) = result else { return Err(unexpected_response()) };
     if response.result() == WriteResult::Mismatch {
         let text = |bytes: &[u8]| str::from_utf8(bytes).ok().map(str::to_owned);
-        let present = (response.version != 0).then(|| response::Row {
+        let present = (response.version != 0).then(|| row::Row {
             key: String::from_utf8_lossy(key).into_owned(),
             value: response.value.as_deref().and_then(text),
             version: Some(response.version),

@@ -30,9 +30,9 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Map, Value, json};
 
 use crate::attempt::Received;
-use crate::calls::Client;
 use crate::entry::{Encoding, Entry, millis};
 use crate::error::Error;
+use crate::handle::Client;
 use crate::keys::Keys;
 use crate::manage::RestRequest;
 use crate::response::{header, json};

@@ -26,10 +26,10 @@ use futures::{Stream, StreamExt};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use crate::calls::Client;
 use crate::entry::Entry;
 use crate::error::Error;
 use crate::feed::{Feed, SILENCE_MAX};
+use crate::handle::Client;
 use crate::keys::Keys;
 
 /// What to watch, and where to start. The default watches all keys from now on.

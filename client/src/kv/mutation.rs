@@ -12,7 +12,8 @@ use crate::entry::{Entry, millis};
 use crate::error::Error;
 use crate::manage::{RestRequest, is_dot_segment};
 use crate::request::Payload;
-use crate::response::{Row, Written, header, missing_version};
+use crate::response::{Written, header, missing_version};
+use crate::row::Row;
 
 /// A change of one row. The client of `kv` holds its lifetime and its idempotency key.
 #[derive(Clone, Debug)]

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use reqwest::Method;
 use serde::Deserialize;
 
-use crate::calls::Client;
 use crate::entry::Encoding;
 use crate::error::Error;
+use crate::handle::Client;
 use crate::manage::RestRequest;
 
 /// A lock or an election that has a holder. [`Client::locks`] returns it.

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Diagnostics, Status, split};
-use crate::calls::Client;
+use crate::handle::Client;
 
 #[derive(Deserialize)]
 struct Relayed {

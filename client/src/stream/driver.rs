@@ -22,8 +22,8 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status, Streaming};
 
 use crate::attempt::Failed;
-use crate::builder::Settings;
 use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
+use crate::settings::Settings;
 use crate::stream::pending::{LastFailure, PendingCall};
 use crate::trace::{Step, Trace};
 

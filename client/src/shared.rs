@@ -1,0 +1,154 @@
+//! The endpoints of a client: which one a call starts at, and requests to all of them.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use api::ShardId;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use reqwest::header::HeaderMap;
+use reqwest::{Method, RequestBuilder, Url};
+use tokio::time::Instant;
+
+use crate::attempt::{Failed, Received, send};
+use crate::error::Error;
+use crate::leaders::Leaders;
+use crate::request::Payload;
+use crate::response::{Response, header};
+use crate::retry::{Budget, Progress};
+use crate::settings::Settings;
+use crate::trace::Step;
+
+/// Interprets one endpoint's response. The outer error is also reported to the trace.
+type Read<T> = fn(Received) -> Result<Result<T, Error>, Failed>;
+
+/// Each endpoint's address and result, in the order of the endpoints.
+type ByEndpoint<T> = std::vec::IntoIter<(String, Result<T, Error>)>;
+
+/// The state that all clones of a [`Client`](crate::Client) share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) http: reqwest::Client,
+    pub(crate) urls: Vec<Url>,
+    pub(crate) settings: Settings,
+    /// The endpoint that responded last. A call starts there unless the row's leader is known.
+    preferred: AtomicUsize,
+    pub(crate) leaders: Leaders,
+    /// Locked only to update the balance, never across an await.
+    pub(crate) budget: Mutex<Budget>,
+}
+
+impl Shared {
+    pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
+        // Start at a random endpoint, so that clients spread over the nodes.
+        let preferred = AtomicUsize::new(rand::random_range(0..urls.len()));
+        let budget = Mutex::default();
+        let leaders = Leaders::among(urls.len());
+        Self { http, urls, settings, preferred, leaders, budget }
+    }
+
+    pub(crate) fn preferred(&self) -> usize {
+        self.preferred.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn prefer(&self, endpoint: usize) {
+        self.preferred.store(endpoint, Ordering::Relaxed);
+    }
+
+    /// Picks the endpoint for the first attempt: the row's leader if it is known. Stale reads do
+    /// not need the leader.
+    pub(crate) fn endpoint(&self, payload: &Payload<'_>) -> usize {
+        let any = || self.preferred();
+        match (payload.collection, payload.key, payload.consistency) {
+            (Some(collection), Some(key), None) => {
+                self.leaders.endpoint(collection, key.as_bytes()).unwrap_or_else(any)
+            }
+            _ => any(),
+        }
+    }
+
+    /// Records which endpoint responded, and which node leads the row's shard.
+    pub(crate) fn record_response(
+        &self,
+        endpoint: usize,
+        payload: &Payload<'_>,
+        response: &Response,
+    ) {
+        self.prefer(endpoint);
+        if let (Some(collection), Some(key), Some(shard)) =
+            (payload.collection, payload.key, response.shard)
+        {
+            self.leaders.learn_layout(collection, key.as_bytes(), ShardId(shard));
+        }
+        if let (Some(shard), Some(name), Some(leader)) =
+            (response.shard, &response.served_by, &response.leader)
+        {
+            self.leaders.told(endpoint, name, ShardId(shard), leader);
+        }
+    }
+
+    /// Records the leader that the headers of a response under `/v1` name, if they name one.
+    pub(crate) fn record_leader(&self, endpoint: usize, headers: &HeaderMap) {
+        let text = |name| header::<String>(headers, name);
+        if let (Some(shard), Some(name), Some(leader)) =
+            (header(headers, "rdb-shard"), text("rdb-served-by"), text("rdb-leader"))
+        {
+            self.leaders.told(endpoint, &name, ShardId(shard), &leader);
+        }
+    }
+
+    pub(crate) fn url(&self, endpoint: usize) -> Url {
+        self.urls.get(endpoint).expect("an endpoint is an index into the URLs").clone()
+    }
+
+    /// Returns the timeout for a request that is sent only once.
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        self.settings.attempt_timeout.min(self.settings.timeout)
+    }
+
+    /// Sends a request without a body to `path` at every endpoint.
+    pub(crate) async fn broadcast_path<T>(
+        &self,
+        method: Method,
+        path: &str,
+        read: Read<T>,
+    ) -> ByEndpoint<T> {
+        let at_path = |url: Url| url.join(path).expect("a constant path is valid");
+        self.broadcast(path, |url| self.http.request(method.clone(), at_path(url)), read).await
+    }
+
+    /// Sends a request to all endpoints concurrently, without retries. The request must be safe to
+    /// repeat, because a failure is never reported as an unknown outcome.
+    pub(crate) async fn broadcast<T>(
+        &self,
+        what: &str,
+        request: impl Fn(Url) -> RequestBuilder,
+        read: Read<T>,
+    ) -> ByEndpoint<T> {
+        let request = &request;
+        let requests = self.urls.iter().map(|url| async move {
+            let endpoint = url.origin().ascii_serialization();
+            self.settings.trace.step(Step::Asked { endpoint: &endpoint, what });
+            let received = send(request(url.clone()), self.attempt_timeout()).await;
+            let result = received.and_then(read).unwrap_or_else(|failed| {
+                self.settings.trace.step(failed.step(&endpoint, None));
+                Err(failed.into_error(false))
+            });
+            (endpoint, result)
+        });
+        join_all(requests).await.into_iter()
+    }
+
+    pub(crate) fn progress(&self, attempts: u32, deadline: Instant) -> Progress {
+        Progress {
+            attempts,
+            endpoints: u32::try_from(self.urls.len()).unwrap_or(u32::MAX),
+            remaining: remaining(deadline),
+            jitter: rand::random(),
+        }
+    }
+}
+
+pub(crate) fn remaining(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
+}
