@@ -60,7 +60,10 @@ impl Tracker {
         // A joining node has no other route to the meta group, and is not ready anyway.
         let is_joining = gid == GroupId::META && replica.is_none();
         let blamed = self.blamed_stage(tick, voters).filter(|_| !is_joining);
-        self.returns_at.take_if(|_| blamed.is_some());
+        // A new fault voids the index at which the replica would have returned.
+        if blamed.is_some() {
+            self.returns_at = None;
+        }
         self.fault = blamed
             .or_else(|| self.catches_up(tick, voters, replica?).then_some(Stage::Replication));
 

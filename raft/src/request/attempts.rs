@@ -361,7 +361,10 @@ pub(super) async fn attempt(
 
             let was_ambiguous = attempts.ambiguous;
             attempts.handle_error(group.gid(), error)?;
-            attempts.ambiguous &= may_run || was_ambiguous;
+            // A probe never runs, so losing its response adds no doubt (U3).
+            if !may_run {
+                attempts.ambiguous = was_ambiguous;
+            }
             return Ok(AttemptResult::Again);
         }
     };

@@ -17,9 +17,8 @@ use crate::status::ELECTIONS_WINDOW;
 /// The largest lag that is not a problem. It may only mean that nodes responded at different times.
 pub const LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// The largest apply backlog that is not a problem. A replica delays entries that no local request
-/// waits for by up to four seconds, which is thousands of entries under load. The alert rule has
-/// the same limit.
+/// The largest apply backlog that is not a problem. A replica applies entries in batches, so it
+/// always has some under load. The alert rule has the same limit.
 pub const UNAPPLIED_ENTRIES_MAX: u64 = 10_000;
 
 /// A start, a rolling restart of five nodes and the rebalancing after it stay within this many

@@ -10,6 +10,7 @@ use api::service::{Bounds, Consistency, Found, Get, Page, RequestError, Row, Sca
 use api::txn::RangeRead;
 use api::{CollectionId, GroupId};
 
+use super::queries::ShardRead;
 use super::{Router, Target};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
@@ -84,7 +85,8 @@ impl Router {
             None => Read::Rows(read),
             Some(delimiter) => Read::Delimited { read, delimiter },
         };
-        match self.gather(cluster, (target, target.shards()), &read, consistency, attempts).await? {
+        let read = ShardRead { target, shards: target.shards(), read, consistency };
+        match self.gather(cluster, read, attempts).await? {
             Ok(mut replies) => Ok(Some(match replies.pop() {
                 Some(query::Reply {
                     found: query::ReadOutput::Rows { rows, more },

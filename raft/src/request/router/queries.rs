@@ -14,6 +14,14 @@ use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;
 use crate::request::lookup::{self, Freshness};
 
+/// A read of some shards of one incarnation of a collection.
+pub(super) struct ShardRead<'a> {
+    pub(super) target: Target<'a>,
+    pub(super) shards: ShardSet,
+    pub(super) read: Read,
+    pub(super) consistency: Consistency,
+}
+
 impl Router {
     /// Looks up a collection for a request that needs the coordination features. `None` means that
     /// it did not exist at some point during the call.
@@ -40,7 +48,7 @@ impl Router {
     ) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
-        self.gather(cluster, (target, shards), &read, consistency, attempts).await
+        self.gather(cluster, ShardRead { target, shards, read, consistency }, attempts).await
     }
 
     /// Reads all shards of the collection `name`, following it if it is dropped and created again.
@@ -65,10 +73,8 @@ impl Router {
             let Some(target) = target else { return Ok(None) };
 
             let read = read(target.layout()).ok_or_else(|| target.needs_ordered())?;
-            match self
-                .gather(cluster, (target, target.shards()), &read, consistency, attempts)
-                .await?
-            {
+            let read = ShardRead { target, shards: target.shards(), read, consistency };
+            match self.gather(cluster, read, attempts).await? {
                 Ok(replies) => return Ok(Some((target, replies))),
                 Err(QueryError::Dropping) if consistency == Consistency::Stale => return Ok(None),
                 Err(QueryError::Dropping) => {
@@ -93,14 +99,15 @@ impl Router {
         }
     }
 
+    /// Reads each shard from the group that owns it. The inner error is a group's reply, and the
+    /// outer one means that some group gave none.
     pub(super) async fn gather(
         &self,
         cluster: &Cluster,
-        (target, mut missing): (Target<'_>, ShardSet),
-        read: &Read,
-        consistency: Consistency,
+        read: ShardRead<'_>,
         attempts: &mut Attempts,
     ) -> Result<Result<Vec<Reply>, QueryError>, RequestError> {
+        let ShardRead { target, shards: mut missing, read, consistency } = read;
         let is_stale = consistency == Consistency::Stale;
         let mut freshness = if is_stale { Freshness::Stale } else { Freshness::Linearizable };
         let has_revisions = target.layout() == Layout::Ordered && target.id != CollectionId::NONE;

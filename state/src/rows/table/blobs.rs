@@ -80,12 +80,12 @@ impl RowTable {
         new: Option<&Row<'_>>,
     ) -> Result<(), Fault> {
         let is_appended = self.is_appended(target);
-        let Self { tables, dirty, blobs, is_metered, .. } = self;
+        let may_add_blob = self.format_allows_blobs() && !target.is_inline;
+        let Self { tables, dirty, blobs, .. } = self;
         assert!(new.is_none_or(|row| row.version > 0), "versions start at 1");
         let old_blob = old.and_then(|old| old.blob);
 
-        // A metered entry shows that the cluster has no release left that cannot read blobs.
-        let wants_blob = old_blob.is_some() || (*is_metered && !target.is_inline);
+        let wants_blob = old_blob.is_some() || may_add_blob;
         let stored = match new {
             Some(row) if wants_blob && fits_blob(row) => {
                 let pointer = blobs.write(tables, txn, old_blob, row);
@@ -125,6 +125,11 @@ impl RowTable {
         let written =
             tables.rows.put_reserved(txn, row_key, stored.bytes(), |space| stored.write_to(space));
         written.or_fault("write row", tables.path())
+    }
+
+    /// Whether every node can read blobs. They came with the cluster version that meters entries.
+    fn format_allows_blobs(&self) -> bool {
+        self.is_metered
     }
 
     /// Whether the row is in the change log of an ordered collection, which grows at one end.
