@@ -38,8 +38,8 @@ use self::frames::{BackupEncoder, Encoder};
 use super::cut::Timeouts;
 use super::unavailable;
 use raft::group::Group;
-use raft::host::disks;
 use raft::node::Node;
+use space::peers;
 
 /// How long a spool is kept after it was read to its end, in case the last response was lost.
 const KEEP_AFTER_READ: Duration = Duration::from_secs(15);
@@ -226,7 +226,7 @@ async fn start(
 /// Whether spool files of this size fit twice above the reserve. With less, they would take the
 /// space that history and snapshots need.
 fn has_space_for_files(node: &Node, bytes: u64) -> bool {
-    let disk = disks::with_margin(node.space.metrics());
+    let disk = peers::with_margin(node.space.metrics());
     disk.free_bytes.saturating_sub(2 * bytes) >= disk.reserve_bytes
 }
 
@@ -287,7 +287,7 @@ impl Spool {
     fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
         match &self.source {
             SpoolSource::File(_) => {
-                let is_low = disks::with_margin(node.space.metrics()).is_short();
+                let is_low = peers::with_margin(node.space.metrics()).is_short();
                 is_low.then_some("the disk is nearly full")
             }
             // Only the operator's backup may use up the reserve, which all writes need.

@@ -7,7 +7,7 @@ use api::topology::{State, Topology, TopologyChange, Zone};
 use api::{GroupId, NodeId, majority, version};
 use raft::Node;
 use raft::group::view::Cluster;
-use raft::host::disks;
+use space::peers;
 
 /// How long a copy waits for a node that does not work, before another may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
@@ -48,7 +48,7 @@ impl Health {
         health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
         health.machines.insert(cluster.me, node.machine.clone());
         health.zones.insert(cluster.me, node.options.zone.clone());
-        let is_fit = !node.avoids_leading() && !disks::with_margin(own).is_short();
+        let is_fit = !node.avoids_leading() && !peers::with_margin(own).is_short();
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
 
         for (id, member) in topology.members() {

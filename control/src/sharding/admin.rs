@@ -23,8 +23,8 @@ use super::{growth, progress};
 use crate::placement::health::Health;
 use crate::placement::policy;
 use raft::group::view::Cluster;
-use raft::host::maps;
 use raft::request::router::Router;
+use space::maps;
 
 /// Why no group can be added if [`can_map`] is false.
 pub(super) const NO_ADDRESS_SPACE: &str =

@@ -22,10 +22,10 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use api::{GroupId, NodeId, majority};
+use space::Space;
 
 use crate::group::view::Cluster;
 use crate::group::{Group, Leadership};
-use crate::host::space::Space;
 use crate::transport::peers::Peer;
 
 /// How long a peer that closed a connection may take to accept a new one, plus the round trips of

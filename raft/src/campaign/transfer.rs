@@ -12,11 +12,11 @@ use openraft::metrics::RaftMetrics;
 use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId, majority};
+use space::Space;
 
 use crate::consensus::Types;
 use crate::group::Group;
 use crate::group::view::Cluster;
-use crate::host::space::Space;
 use crate::node::Node;
 
 /// How long a node waits for a leadership transfer to complete, on a local network.

@@ -11,12 +11,12 @@ use bytes::Bytes;
 
 use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
-use state::cost::{self, DeleteCost, UnappliedValues, WriteCost};
+use space::{DELETE_BYTES_MAX, DeleteCost, SpaceBudget, WriteCost};
+use state::cost::{self, UnappliedValues};
 
 use super::rejected::Rejected;
 use super::{Group, Shared};
 use crate::consensus::{Entry, EntryContent};
-use crate::host::recovery_space::SpaceBudget;
 
 /// The estimate for one command of a batch.
 struct Estimate {
@@ -138,7 +138,7 @@ impl Group {
         let Some(spare_bytes) = spare_bytes else { return false };
 
         let mut key_bytes = 0;
-        if self.gid != GroupId::META && spare_bytes < cost::DELETE_BYTES_MAX {
+        if self.gid != GroupId::META && spare_bytes < DELETE_BYTES_MAX {
             let mut unapplied = self.unapplied.lock().clone();
             let estimate = self.estimate_entries(entries, &mut unapplied, spare_bytes).await;
 

@@ -6,6 +6,7 @@ use openraft::errors::{RPCError, Unreachable};
 
 use api::wire::peer;
 use api::{GroupId, NodeId};
+use space::Space;
 
 use super::LogReader;
 use super::commit_demand::CommitDemand;
@@ -13,7 +14,6 @@ use super::pacing::Pacing;
 use super::view::Cluster;
 use crate::consensus::election_hold::ElectionHold;
 use crate::consensus::{Timers, Types};
-use crate::host::space::Space;
 use crate::transport::exchange::Exchange;
 use crate::transport::peers::Peer;
 

@@ -39,6 +39,7 @@ use tokio::time::Instant;
 
 use api::{Content, GroupId, NodeId, Payload, Unavailable};
 use runtime::meter::{Counter, DurationHistogram};
+use space::Space;
 use state::cost::UnappliedValues;
 use state::{Applied, Store};
 
@@ -61,7 +62,6 @@ use crate::consensus::election_hold::ElectionHold;
 use crate::consensus::handle::Handle;
 use crate::consensus::{LogId, Types, Vote};
 use crate::host::clock::ClusterClock;
-use crate::host::space::Space;
 
 pub use leadership::Leadership;
 

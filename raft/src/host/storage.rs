@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::GroupId;
 use disk::Fault;
 use disk::machine::{self, Space};
+use space::Thresholds;
 
 /// The folder of the log, within the data directory.
 pub const LOG_FOLDER: &str = "replication";
@@ -102,6 +103,11 @@ pub enum OnDiskFloor {
 }
 
 impl StorageOptions {
+    /// Returns the reserve and the floor.
+    pub fn thresholds(&self) -> Thresholds {
+        Thresholds { reserve_bytes: self.disk_reserve_bytes, floor_bytes: self.disk_floor_bytes }
+    }
+
     /// Returns the limits for copies of a state. A copy may use most of the reserve, and stops far
     /// enough above the floor for the log entries that arrive meanwhile.
     pub fn disk_limits(&self) -> state::DiskLimits {

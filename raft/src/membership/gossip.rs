@@ -19,9 +19,9 @@ use tokio::time::{Instant, timeout};
 use api::topology::{self, State, Topology};
 use api::wire::peer::hello_response;
 use api::{ClusterId, NodeId, majority};
+use space::DiskReport;
 
 use crate::group::view::Cluster;
-use crate::host::disks::DiskReport;
 use crate::identity::Adopted;
 use crate::identity::generations::RAISE_INTERVAL;
 use crate::identity::registry::Registry;

@@ -39,6 +39,7 @@ use api::snapshot::SnapshotRequested;
 use api::topology::{State, Topology};
 use api::{ClusterId, GroupId, Unavailable};
 use disk::{DirectoryLock, Fault};
+use space::Space;
 use state::MetaView;
 
 use self::claim::{Claim, StartError};
@@ -50,7 +51,6 @@ use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
 use crate::host::clock::ClusterClock;
-use crate::host::space::Space;
 use crate::identity::Adopted;
 use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
@@ -125,7 +125,9 @@ impl Node {
     pub fn open(claim: Claim, world: World) -> Result<Arc<Self>, StartError> {
         let Claim { options, identity, generations, former_cluster, last_check, lock } = claim;
         let data = options.data.clone();
-        let space = Space::measure(Arc::clone(&world.disk), data.clone(), &options.storage)?;
+        let free_bytes = world.disk.space(&data)?.free_bytes;
+        let map_bytes = options.storage.map_bytes as u64;
+        let space = Space::new(options.storage.thresholds(), map_bytes, free_bytes);
         let peers = Peers::new(Arc::clone(&world.transport), &options.name, options.seeds.clone());
         let faults = Faults::new(&options, &world)?;
         let world = faults.guard(world);

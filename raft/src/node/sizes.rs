@@ -10,20 +10,19 @@ use std::time::Duration;
 use api::ShardSet;
 use disk::Fault;
 use futures::future::join_all;
+use space::{Histories, Usage};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::group::view::{Cluster, View};
-use crate::host::space::{Histories, Space};
-use crate::host::usage::Usage;
 use crate::node::Node;
 
 /// Measures the sizes once a second.
 pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
     loop {
-        let space = Arc::clone(&node.space);
+        let measured = Arc::clone(&node);
         let view = cluster.view();
         let wal = wal.clone();
-        if disk::blocking::run(move || measure(&space, &view, &wal)).await.is_err() {
+        if disk::blocking::run(move || measure(&measured, &view, &wal)).await.is_err() {
             return;
         }
 
@@ -38,8 +37,15 @@ pub(crate) async fn follow(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal
     }
 }
 
+/// Measures the free space of the node's disk. Blocks on the disk.
+pub(crate) fn measure_free_space(node: &Node) -> Result<(), Fault> {
+    node.space.record_free(node.world.disk.space(&node.options.data)?.free_bytes);
+    Ok(())
+}
+
 /// Takes one measurement. Blocks on the disk.
-fn measure(space: &Space, view: &View, wal: &wal::Wal) {
+fn measure(node: &Node, view: &View, wal: &wal::Wal) {
+    let space = &node.space;
     let mut usage = Usage { log: wal.usage().ok(), ..Usage::default() };
     for (gid, group) in &view.groups {
         group.store.limit_checkpoints(space.checkpoint_bytes_max(view.groups.len()));
@@ -53,7 +59,7 @@ fn measure(space: &Space, view: &View, wal: &wal::Wal) {
     }
 
     // The limits on history need both from one moment. The supervisor acts on faults and the floor.
-    let _checked_elsewhere = space.refresh();
+    let _checked_elsewhere = measure_free_space(node);
 
     let mut histories = Histories::new();
     if space.may_limit_history(&usage) {

@@ -12,11 +12,11 @@ use api::status::{
     Status, StorageStatus,
 };
 use api::{GroupId, NodeId};
+use space::Usage;
 use state::SnapshotFile;
 
 use crate::group::Group;
 use crate::group::view::Cluster;
-use crate::host::usage::Usage;
 use crate::node::Node;
 
 impl Node {

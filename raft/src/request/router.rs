@@ -19,9 +19,7 @@
 //! * U7: a write that is replayed, or reported as not applied, has created no collection.
 
 mod calls;
-mod deleted_values;
 mod execute;
-mod id_space;
 mod ordered;
 mod queries;
 mod quota;
@@ -34,6 +32,8 @@ use std::sync::Arc;
 use api::action::Maintenance;
 use api::service::{Call, Consistency, Found, Get, RequestError, Route};
 use api::{CollectionId, GroupId, MetaOperation, ShardId, Verdict};
+use space::deleted_values::DeletedValues;
+use space::ids::IdSpace;
 use state::MetaView;
 use state::read::ReadError;
 
@@ -51,8 +51,8 @@ pub struct Router {
     /// The node.
     pub node: Arc<Node>,
     ids: RequestIds,
-    id_space: id_space::IdSpace,
-    deleted_values: deleted_values::DeletedValues,
+    id_space: IdSpace,
+    deleted_values: DeletedValues,
     quotas: quota::Meters,
 }
 
@@ -83,8 +83,8 @@ impl Router {
         Self {
             node,
             ids,
-            id_space: id_space::IdSpace::new(reserve_bytes),
-            deleted_values: deleted_values::DeletedValues::new(),
+            id_space: IdSpace::new(reserve_bytes),
+            deleted_values: DeletedValues::new(),
             quotas: quota::Meters::default(),
         }
     }

@@ -16,14 +16,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use api::version::STATE_COPIES;
 use api::{GroupId, majority};
+use space::{Space, peers};
 use state::SnapshotFile;
 
 use super::purge::PurgeLimits;
 use super::schedule::{STATE_BYTES_MAX, Sizes, TIGHT_DIVISOR, Turn, is_due};
 use crate::group::Group;
 use crate::group::view::Cluster;
-use crate::host::disks;
-use crate::host::space::Space;
 use crate::host::storage::{SnapshotTrigger, StorageOptions};
 use crate::node::snapshot_requests::SnapshotRequests;
 
@@ -260,7 +259,7 @@ impl Housekeeper {
     /// that nobody has requested must also leave a margin, or it would be built again and again.
     fn has_space_for_snapshot(&self, bytes: u64, is_requested: bool) -> bool {
         let disk = self.space.metrics();
-        let disk = if is_requested { disk } else { disks::with_margin(disk) };
+        let disk = if is_requested { disk } else { peers::with_margin(disk) };
         let spare_bytes = disk.free_bytes.saturating_sub(disk.reserve_bytes);
         bytes <= spare_bytes.max(SMALL_SNAPSHOT_BYTES)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::host::storage::OnDiskFloor;
-use crate::node::{Fatal, Node, kept_files};
+use crate::node::{Fatal, Node, kept_files, sizes};
 
 /// How often free space is measured.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,8 +22,9 @@ pub(super) async fn watch(node: Arc<Node>) {
     let mut was_below = false;
     loop {
         // A stalled disk must not block the node's other tasks.
-        let space = Arc::clone(&node.space);
-        let Ok(measured) = disk::blocking::run(move || space.refresh()).await else { return };
+        let measured = Arc::clone(&node);
+        let measure = move || sizes::measure_free_space(&measured);
+        let Ok(measured) = disk::blocking::run(measure).await else { return };
         if let Err(fault) = measured {
             node.fault(&fault);
         }

@@ -16,6 +16,7 @@ use api::limits::{APPEND_ENTRIES_MAX, GROUPS_MAX};
 use api::topology::{GroupState, Phase, Topology};
 use api::{ClusterId, GroupId, NodeId};
 use disk::Fault;
+use space::maps;
 
 use super::{first_membership, verification};
 use crate::consensus::codec::Codec;
@@ -26,7 +27,6 @@ use crate::group::commit_demand::CommitDemand;
 use crate::group::link::Network;
 use crate::group::view::Cluster;
 use crate::group::{Group, LogReader};
-use crate::host::maps;
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER, blocking};
 use crate::identity::Adopted;
 use crate::node::divergence::DivergedState;

@@ -15,6 +15,7 @@ use api::txn::{Push, TxnOp};
 use api::{Command, Operation, RowKind};
 use disk::Fault;
 use disk::fault::OrFault;
+use space::{DeleteCost, WriteCost};
 
 use super::work::WORK_MAX;
 use crate::format::key::Partition;
@@ -27,9 +28,6 @@ use crate::rows::table::limits::{branch_pages, dirty_bytes};
 
 pub use unapplied::UnappliedValues;
 
-/// No command's deletes take more than this.
-pub const DELETE_BYTES_MAX: u64 = 2 << 30;
-
 /// The space of one copy of a key, as a multiple of its length. Two long keys fill a leaf, which
 /// splits leave half empty, and the branches above it hold copies too.
 const KEY_COST: u64 = 6;
@@ -39,24 +37,6 @@ const VALUE_COST: u64 = 2;
 
 /// The space of a change in the history, besides its key and value.
 const CHANGE_BYTES: u64 = 500;
-
-/// The space that a command's deletes take, until their history is trimmed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DeleteCost {
-    /// The estimate.
-    pub bytes: u64,
-    /// Whether the client could delete the same rows in smaller steps.
-    pub is_divisible: bool,
-}
-
-/// The space that a command's writes take, besides their new values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WriteCost {
-    /// The keys, and the old rows in the history.
-    pub added_bytes: u64,
-    /// The pages that are copied. Later commands reuse those, so these do not add up.
-    pub copied_bytes: u64,
-}
 
 /// What a command deletes.
 enum Deletion {

@@ -28,6 +28,7 @@ const PRODUCT: &[&str] = &[
     "lib/",
     "raft/",
     "server/",
+    "space/",
     "state/",
     "wal/",
     "Cargo.",
@@ -36,7 +37,8 @@ const PRODUCT: &[&str] = &[
 ];
 
 /// The crates that run in the simulation.
-const SIMULATED: &[&str] = &["api/", "control/", "lib/", "raft/", "state/", "wal/", "Cargo."];
+const SIMULATED: &[&str] =
+    &["api/", "control/", "lib/", "raft/", "space/", "state/", "wal/", "Cargo."];
 
 /// The files that build, start and check nodes. They can affect every step that runs the programs.
 pub(super) const HARNESS: &[&str] =
@@ -171,7 +173,7 @@ pub(super) const STEPS: &[Step] = &[
         .in_turn(10)
         .own_files(&[
             "raft/src/group/admission",
-            "raft/src/host/",
+            "space/",
             "state/src/data/cost",
             "state/src/store/shrink",
             "tests/cluster/tests/space",

@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 35] = [
+const CRATES: [Crate; 36] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -32,15 +32,16 @@ const CRATES: [Crate; 35] = [
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "platform", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints", "platform"], tests_use: &[] },
+    Crate { name: "space", uses: &["api", "disk", "failpoints"], tests_use: &[] },
     Crate { name: "wal", uses: &["api", "disk", "failpoints", "runtime"], tests_use: &["fuzz"] },
     Crate {
         name: "state",
-        uses: &["api", "disk", "failpoints", "runtime"],
+        uses: &["api", "disk", "failpoints", "runtime", "space"],
         tests_use: &["fuzz", "wal"],
     },
     Crate {
         name: "raft",
-        uses: &["api", "certificates", "disk", "failpoints", "runtime", "state", "wal"],
+        uses: &["api", "certificates", "disk", "failpoints", "runtime", "space", "state", "wal"],
         tests_use: &["fuzz", "pki"],
     },
     Crate {
@@ -53,6 +54,7 @@ const CRATES: [Crate; 35] = [
             "failpoints",
             "raft",
             "runtime",
+            "space",
             "state",
             "wal",
         ],

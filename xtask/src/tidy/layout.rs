@@ -15,9 +15,9 @@ use crate::relative;
 use crate::tree::Text;
 
 /// The folders at the root that hold the product: its crates, the console and the Python client.
-const PRODUCT: [&str; 12] = [
+const PRODUCT: [&str; 13] = [
     "api", "client", "cmd", "console", "control", "gateway", "lib", "python", "raft", "server",
-    "state", "wal",
+    "space", "state", "wal",
 ];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn the_folders_of_raft_import_only_lower_ones() {
         for (text, expected) in [
-            ("use crate::host::space::Space;", 0),
+            ("use crate::host::clock::Clock;", 0),
             ("use crate::group::Group;", 0),
             ("//! See [`crate::node`].", 0),
             ("use crate::node::Node;", 1),

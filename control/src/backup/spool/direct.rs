@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use raft::Node;
-use raft::host::disks;
+use space::peers;
 use state::Store;
 
 use super::frames::{Chunk, Encoder};
@@ -54,7 +54,7 @@ impl DirectSpool {
     pub(super) fn reason_to_cancel(&self, node: &Node, floor_bytes: u64) -> Option<&'static str> {
         let Some(data_file) = self.store.data_file() else { return Some("the replica was closed") };
         if Some(data_file) != self.data_file {
-            let is_low = disks::with_margin(node.space.metrics()).is_short();
+            let is_low = peers::with_margin(node.space.metrics()).is_short();
             return is_low.then_some("it holds a replaced data file, whose space the disk needs");
         }
 

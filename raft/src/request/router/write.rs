@@ -25,9 +25,9 @@ use api::{
     Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId, ShardId,
     Unavailable, Verdict,
 };
+use space::ids::{IdAccount, kept_value_bytes};
 
 use super::execute::{Destination, Executed, Proposal};
-use super::id_space::{IdAccount, kept_value_bytes};
 use super::{Router, Target};
 use crate::group::view::Cluster;
 use crate::request::attempts::Attempts;

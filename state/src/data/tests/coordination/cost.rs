@@ -2,8 +2,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use space::DeleteCost;
+
 use super::*;
-use crate::data::cost::{DeleteCost, UnappliedValues};
+use crate::data::cost::UnappliedValues;
 
 const ROWS: u64 = 2_000;
 

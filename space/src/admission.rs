@@ -2,12 +2,11 @@
 //!
 //! Free disk space is measured once a second, and compared with two thresholds. Below the reserve,
 //! the node avoids leading groups, and new writes continue only while a majority of the voters has
-//! free space (see [`disks`]). Below the floor, the node takes no more entries, and waits.
+//! free space (see [`peers`]). Below the floor, the node takes no more entries, and waits.
 //!
 //! Long before that, the space that is left limits the size of the history and of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,15 +17,14 @@ use tokio::time::Instant;
 use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
 use api::{GroupId, NodeId, Unavailable};
-use disk::{Fault, FileUsage};
-use state::cost::DeleteCost;
+use disk::FileUsage;
 
-use crate::host::disks::{self, DiskReport, Disks};
-use crate::host::history_limit;
-use crate::host::maps::MapBound;
-use crate::host::recovery_space::{self, SpaceBudget, Thresholds};
-use crate::host::storage::{Storage, StorageOptions};
-use crate::host::usage::{Deleted, Growth, Usage};
+use crate::cost::DeleteCost;
+use crate::history;
+use crate::maps::MapBound;
+use crate::peers::{self, DiskReport, Disks};
+use crate::shares::{self, SpaceBudget, Thresholds};
+use crate::usage::{Deleted, Growth, Usage};
 
 /// While a disk stays below its reserve, the budget for history is halved at this interval. The
 /// pages that trimming frees in one state do not help the other files.
@@ -50,8 +48,6 @@ pub type Histories = BTreeMap<GroupId, Vec<u64>>;
 
 /// The free space on this node's disk, on its peers' disks, and in its maps.
 pub struct Space {
-    storage: Arc<dyn Storage>,
-    data: PathBuf,
     thresholds: Thresholds,
     map: MapBound,
     /// Written after each measurement, and on the write path. Never held during I/O.
@@ -76,38 +72,24 @@ struct Measured {
 }
 
 impl Space {
-    /// Takes the first measurement of the file systems under `data`.
-    pub fn measure(
-        storage: Arc<dyn Storage>,
-        data: PathBuf,
-        options: &StorageOptions,
-    ) -> Result<Self, Fault> {
-        let free_bytes = storage.space(&data)?.free_bytes;
+    /// Starts from a first measurement of the free space. `map_bytes` is `storage.map_size`.
+    pub fn new(thresholds: Thresholds, map_bytes: u64, free_bytes: u64) -> Self {
         let mut measured = Measured::default();
-        let reserve_bytes = options.disk_reserve_bytes;
-        let floor_bytes = options.disk_floor_bytes;
-        measured.disk.space = DiskSpace { free_bytes, reserve_bytes };
-        measured.disk.floor_bytes = floor_bytes;
+        measured.disk.space = DiskSpace { free_bytes, reserve_bytes: thresholds.reserve_bytes };
+        measured.disk.floor_bytes = thresholds.floor_bytes;
 
-        Ok(Self {
-            storage,
-            data,
-            thresholds: Thresholds { reserve_bytes, floor_bytes },
-            map: MapBound { map_bytes: options.map_bytes as u64 },
+        Self {
+            thresholds,
+            map: MapBound { map_bytes },
             measured: Mutex::new(measured),
             copy_bytes: Arc::default(),
             disks: Disks::default(),
-        })
+        }
     }
 
-    /// Measures the free space again.
-    pub fn refresh(&self) -> Result<(), Fault> {
-        let free = self.storage.space(&self.data)?.free_bytes;
-        self.record_free(free + self.copy_bytes.load(Ordering::Relaxed));
-        Ok(())
-    }
-
-    fn record_free(&self, free: u64) {
+    /// Records a measurement of the free space.
+    pub fn record_free(&self, free_bytes: u64) {
+        let free = free_bytes + self.copy_bytes.load(Ordering::Relaxed);
         let mut measured = self.measured.lock();
         measured.disk.space.free_bytes = free;
         let space = measured.disk.space;
@@ -127,7 +109,7 @@ impl Space {
     pub fn may_limit_history(&self, usage: &Usage) -> bool {
         let total_bytes = usage.states.values().map(|state| state.used_bytes).sum();
         let spare_bytes = spare_bytes(self.metrics()).min(self.map.spare_bytes(total_bytes));
-        history_limit::budget(total_bytes, spare_bytes) < total_bytes
+        history::budget(total_bytes, spare_bytes) < total_bytes
     }
 
     /// Records a measurement of the data files, and derives the limits on history.
@@ -144,8 +126,8 @@ impl Space {
 
         let map_limit = |(gid, histories): (&GroupId, &Vec<u64>)| {
             let spare_bytes = self.map.spare_bytes(usage.state_bytes(*gid)?);
-            let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);
-            Some((*gid, history_limit::limit(histories.clone(), budget_bytes)?))
+            let budget_bytes = history::budget(histories.iter().sum(), spare_bytes);
+            Some((*gid, history::limit(histories.clone(), budget_bytes)?))
         };
         measured.map_history_limits = histories.iter().filter_map(map_limit).collect();
 
@@ -316,7 +298,7 @@ impl Space {
         voters: &Voters,
     ) -> Result<(), Unavailable> {
         let Measured { disk, usage, .. } = &*self.measured.lock();
-        self.disks.admit(me, disk, voters, |disk| disks::with_margin(disk.space_for(group, 0)))?;
+        self.disks.admit(me, disk, voters, |disk| peers::with_margin(disk.space_for(group, 0)))?;
         self.map.admit_move(state_bytes.max(usage.log_bytes()))
     }
 
@@ -409,7 +391,7 @@ impl Measured {
             let untrimmed =
                 sizes.map(|bytes| bytes.saturating_sub(history_limit.unwrap_or(u64::MAX)));
             let reusable_bytes = state.reusable_bytes();
-            (*gid, recovery_space::group_delete_bytes(share_bytes, reusable_bytes, untrimmed.sum()))
+            (*gid, shares::group_delete_bytes(share_bytes, reusable_bytes, untrimmed.sum()))
         });
         budgets.collect()
     }
@@ -418,10 +400,10 @@ impl Measured {
         let histories: Vec<_> = histories.values().flatten().copied().collect();
         let reusable_bytes = self.usage.states.values().map(|state| state.reusable_bytes()).sum();
         let spare_bytes = spare_bytes(self.disk.space).saturating_add_unsigned(reusable_bytes);
-        let budget_bytes = history_limit::budget(histories.iter().sum(), spare_bytes);
+        let budget_bytes = history::budget(histories.iter().sum(), spare_bytes);
         let short_seconds = self.short_since.map_or(0, |since| since.elapsed().as_secs());
         let halvings = u32::try_from(short_seconds / HALVING_SECONDS).unwrap_or(u32::MAX);
-        history_limit::limit(histories, budget_bytes.unbounded_shr(halvings))
+        history::limit(histories, budget_bytes.unbounded_shr(halvings))
     }
 }
 

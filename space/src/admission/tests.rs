@@ -3,31 +3,16 @@
 use std::time::Duration;
 
 use super::*;
-use crate::host::storage::{MachineStorage, OnDiskFloor, SnapshotTrigger};
 
 const MIB: u64 = 1 << 20;
 const ME: NodeId = NodeId(1);
 const FIRST: GroupId = GroupId(1);
 const SECOND: GroupId = GroupId(2);
 
-const OPTIONS: StorageOptions = StorageOptions {
-    map_bytes: 8000 << 20,
-    log_keep_entries: 0,
-    snapshot: SnapshotTrigger { log_bytes: 0, log_bytes_max: 0, disk_millionths: 0 },
-    disk_reserve_bytes: 500 * MIB,
-    disk_floor_bytes: 100 * MIB,
-    on_disk_floor: OnDiskFloor::Wait,
-    auto_repair: true,
-    always_verify: false,
-    scrub_window: Duration::ZERO,
-};
-
-fn measure(options: &StorageOptions) -> Space {
-    Space::measure(Arc::new(MachineStorage), std::env::temp_dir(), options).unwrap()
-}
+const THRESHOLDS: Thresholds = Thresholds { reserve_bytes: 500 * MIB, floor_bytes: 100 * MIB };
 
 fn with_free(free: u64) -> Space {
-    let space = measure(&OPTIONS);
+    let space = Space::new(THRESHOLDS, 8000 * MIB, 0);
     space.record_free(free * MIB);
     space
 }
@@ -57,8 +42,7 @@ fn history_limit(space: &Space) -> Option<u64> {
 
 #[test]
 fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
-    let space =
-        measure(&StorageOptions { disk_reserve_bytes: u64::MAX, disk_floor_bytes: 0, ..OPTIONS });
+    let space = with_free(499);
     assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));
     assert!(matches!(admit(&space, FIRST, 1), Err(Unavailable::DiskFull { .. })));
     assert!(!space.is_below_floor());
@@ -66,7 +50,7 @@ fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
 
 #[test]
 fn below_the_floor_is_reported() {
-    let space = measure(&StorageOptions { disk_floor_bytes: u64::MAX, ..OPTIONS });
+    let space = with_free(99);
     assert!(space.is_below_floor());
 }
 

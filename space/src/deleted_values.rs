@@ -10,30 +10,30 @@ use tokio::time::Instant;
 
 use api::RequestClass;
 
-use super::id_space::lifetime;
+use crate::ids::lifetime;
 
 /// The values that this node's deletes have left in their ids while its disk was low.
-pub(super) struct DeletedValues {
+pub struct DeletedValues {
     started: Instant,
     /// Their size, by the second in which they expire and their class. Held for one update.
     expiring_bytes: Mutex<BTreeMap<(u64, RequestClass), u64>>,
 }
 
 impl DeletedValues {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         Self { started: Instant::now(), expiring_bytes: Mutex::default() }
     }
 
     /// Whether another delete fits into this node's share of the space that is left above the
     /// floor. Each class has its own, so that keyed deletes do not hold up `rdbctl del --prefix`.
-    pub(super) fn admit(&self, class: RequestClass, share_bytes: u64) -> bool {
+    pub fn admit(&self, class: RequestClass, share_bytes: u64) -> bool {
         let expiring_bytes = self.expiring_bytes.lock();
         let held = expiring_bytes.range(self.first_live()..).filter(|((_, of), _)| *of == class);
         held.map(|(_, bytes)| bytes).sum::<u64>() <= share_bytes
     }
 
     /// Counts the value of a delete that has just run.
-    pub(super) fn charge(&self, class: RequestClass, bytes: u64) {
+    pub fn charge(&self, class: RequestClass, bytes: u64) {
         let expiry = (self.started.elapsed() + lifetime(class)).as_secs();
         let mut expiring_bytes = self.expiring_bytes.lock();
         *expiring_bytes = expiring_bytes.split_off(&self.first_live());

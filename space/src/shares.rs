@@ -5,7 +5,7 @@
 //! of a lease cannot be divided, so writes stop earlier if the largest ones need more than
 //! another quarter.
 
-use state::cost::{DeleteCost, WriteCost};
+use crate::cost::{DELETE_BYTES_MAX, DeleteCost, WriteCost};
 
 /// The deletes of all groups may take 1/n of the space between the reserve and the floor.
 const DELETE_PARTS: u64 = 4;
@@ -15,9 +15,11 @@ const DELETE_BYTES_MIN: u64 = 1 << 20;
 
 /// The settings `storage.disk_reserve` and `storage.disk_floor`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Thresholds {
-    pub(super) reserve_bytes: u64,
-    pub(super) floor_bytes: u64,
+pub struct Thresholds {
+    /// The free space below which the node counts as full.
+    pub reserve_bytes: u64,
+    /// The free space below which it takes no more entries.
+    pub floor_bytes: u64,
 }
 
 impl Thresholds {
@@ -77,7 +79,7 @@ impl SpaceBudget {
 
     /// Whether any delete fits, so that none needs an estimate.
     pub fn is_ample(self) -> bool {
-        let bytes_max = failpoints::bounds::or_tiny(state::cost::DELETE_BYTES_MAX, u64::MAX);
+        let bytes_max = failpoints::bounds::or_tiny(DELETE_BYTES_MAX, u64::MAX);
         self.left_bytes() >= bytes_max
     }
 

@@ -40,7 +40,7 @@ const PERIOD_SECONDS: u64 = 10;
 
 /// Whom a write's id is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct IdAccount {
+pub struct IdAccount {
     tenant: Tenant,
     collection: Option<CollectionId>,
     /// Deletes have an account of their own, so that a tenant who has filled a disk can empty it.
@@ -48,13 +48,13 @@ pub(super) struct IdAccount {
 }
 
 impl IdAccount {
-    pub(super) fn new(tenant: Tenant, collection: CollectionId, grows_state: bool) -> Self {
+    pub fn new(tenant: Tenant, collection: CollectionId, grows_state: bool) -> Self {
         Self { tenant, collection: (tenant == Tenant::Unnamed).then_some(collection), grows_state }
     }
 }
 
 /// The space that the ids of this node's writes take.
-pub(super) struct IdSpace {
+pub struct IdSpace {
     started: Instant,
     /// Held for one update.
     ledger: Mutex<Ledger>,
@@ -84,7 +84,7 @@ struct Ration {
 
 impl IdSpace {
     /// Creates the ledger of a node that keeps `reserve_bytes` free above its floor.
-    pub(super) fn new(reserve_bytes: u64) -> Self {
+    pub fn new(reserve_bytes: u64) -> Self {
         let started = Instant::now();
         let ration = Ration {
             bytes: RATION_BYTES_MIN.max(reserve_bytes / RATION_PARTS),
@@ -100,7 +100,7 @@ impl IdSpace {
     }
 
     /// Admits a new id, unless the account holds too much of a group's `spare_bytes`.
-    pub(super) fn admit(
+    pub fn admit(
         &self,
         account: IdAccount,
         spare_bytes: impl FnOnce() -> u64,
@@ -128,7 +128,7 @@ impl IdSpace {
     }
 
     /// Whether a write that found no space may look up its id. That takes space in the log.
-    pub(super) fn admit_probe(&self) -> bool {
+    pub fn admit_probe(&self) -> bool {
         let probes = &mut self.ledger.lock().probes;
         let is_left = probes.is_left();
         if is_left {
@@ -138,7 +138,7 @@ impl IdSpace {
     }
 
     /// Counts the id of a write that has just run.
-    pub(super) fn charge(&self, mut account: IdAccount, class: RequestClass, outcome: &Outcome) {
+    pub fn charge(&self, mut account: IdAccount, class: RequestClass, outcome: &Outcome) {
         // The id of a delete keeps the row's value, so the puts that feed such deletes must wait.
         account.grows_state |= outcome.verdict == Verdict::Done;
 
@@ -156,7 +156,7 @@ impl IdSpace {
 }
 
 /// Returns how long a group keeps an id at most.
-pub(super) fn lifetime(class: RequestClass) -> Duration {
+pub fn lifetime(class: RequestClass) -> Duration {
     match class {
         RequestClass::Internal => INTERNAL_ID_TTL + INTERNAL_ID_SKEW,
         RequestClass::Client => CLIENT_ID_TTL + CLIENT_ID_SKEW,
@@ -164,7 +164,7 @@ pub(super) fn lifetime(class: RequestClass) -> Duration {
 }
 
 /// Returns the length of the value that an id keeps for a replay.
-pub(super) fn kept_value_bytes(outcome: &Outcome) -> u64 {
+pub fn kept_value_bytes(outcome: &Outcome) -> u64 {
     match &outcome.value {
         Value::Bytes(value) if value.len() <= REPLAY_RESULT_BYTES_MAX => value.len() as u64,
         _ => 0,
