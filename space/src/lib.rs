@@ -1,19 +1,55 @@
 //! Decides what a node accepts at any amount of free disk space.
+//!
+//! Other crates measure the disk, estimate the cost of commands, and ask [`Space`].
+//!
+//! * `shares` has the table: the free space at which each kind of [`Work`] stops.
+//! * `budgets` derives a node's budgets from one measurement, and `history` its limit on history.
+//! * `admission` spends those budgets, and `usage` remembers what was spent since.
+//! * `peers` has the budgets of the other voters, because a write needs space on a majority.
+//! * `ids` limits the request ids of each tenant, and [`maps`] the data in each LMDB map.
+//!
+//! # Invariants
+//!
+//! * SPACE-1: a node's own work never takes its disk below half of its floor.
+//! * SPACE-2: writes never take the space for deletes. They leave a majority an eighth of the
+//!   recovery space, and enough to end the largest lease of each group.
+//!
+//! Only log entries and copies take space. A replica takes an entry only if the free space that it
+//! has measured, less the cost of all that the measurement may have missed, is above the limit for
+//! that entry. A copy measures as it goes, and ends at its limit. So the work that was admitted
+//! last has left its own limit free, and no limit is below half of the floor (SPACE-1). The leader
+//! applies the same test to a majority, and the lowest limit for writes is an eighth above the one
+//! for deletes, plus the leases (SPACE-2).
+//!
+//! A full disk therefore has a way back. Deletes take a quarter of the remaining space at a time,
+//! and wait for their history to be trimmed. What they free then counts as space for writes, even
+//! though it stays inside a state's file.
+//!
+//! The proof assumes that:
+//!
+//! * no other program takes the space, and any limit on it shows in `df`;
+//! * estimates are upper bounds, and an entry's cost shows in the second measurement after it;
+//! * the log is purged, so that entries which add no data, such as renewals, take no lasting space;
+//! * the gap below each limit absorbs what is admitted at the same moment: the rest of a batch, the
+//!   writes of other leaders, and the deletes of a follower's other groups.
+//!
+//! If one of these fails, a write may find the disk full. Nothing is lost then: a checkpoint waits
+//! for space, and after any other write the node restarts and waits.
 
 mod admission;
+mod budgets;
 mod cost;
-#[expect(missing_docs, reason = "the router's own types")]
-pub mod deleted_values;
 mod history;
-#[expect(missing_docs, reason = "the router's own types")]
-pub mod ids;
+mod ids;
 pub mod maps;
-pub mod peers;
+mod peers;
 mod shares;
 mod usage;
 
-pub use admission::{Histories, Space};
-pub use cost::{DELETE_BYTES_MAX, DeleteCost, WriteCost};
-pub use peers::DiskReport;
-pub use shares::{SpaceBudget, Thresholds};
-pub use usage::Usage;
+pub use admission::Space;
+pub use budgets::DiskReport;
+pub use cost::{DELETE_BYTES_MAX, DeleteCost, SpaceBudget, WriteCost};
+pub use ids::{IdBudget, IdSpace, NewId};
+pub use peers::Disks;
+pub use shares::{Thresholds, Work};
+pub use usage::{Histories, Usage};

@@ -12,8 +12,8 @@ use api::Unavailable;
 
 /// The bound on the data in each map.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MapBound {
-    pub(super) map_bytes: u64,
+pub(crate) struct MapBound {
+    pub(crate) map_bytes: u64,
 }
 
 /// A map is nearly full if less than 1/n of its bound is left. The remainder is for writes in
@@ -46,17 +46,17 @@ pub fn fit(map_bytes: usize, environments: usize, addresses: u64) -> bool {
 
 impl MapBound {
     /// Returns how much clients may still write to a map, which is negative if it is nearly full.
-    pub(super) fn spare_bytes(self, used_bytes: u64) -> i64 {
+    pub(crate) fn spare_bytes(self, used_bytes: u64) -> i64 {
         (self.map_bytes - self.map_bytes / MAP_PARTS).cast_signed() - used_bytes.cast_signed()
     }
 
     /// Rejects a growing write if the map is nearly full.
-    pub(super) fn admit(self, used_bytes: u64) -> Result<(), Unavailable> {
+    pub(crate) fn admit(self, used_bytes: u64) -> Result<(), Unavailable> {
         self.check(used_bytes, 0)
     }
 
     /// Rejects a move that would leave less than twice the usual free capacity.
-    pub(super) fn admit_move(self, used_bytes: u64) -> Result<(), Unavailable> {
+    pub(crate) fn admit_move(self, used_bytes: u64) -> Result<(), Unavailable> {
         self.check(used_bytes, self.map_bytes / MAP_PARTS)
     }
 

@@ -14,108 +14,20 @@ use tokio::time::Instant;
 
 use api::majority::{self, Voters};
 use api::metrics::DiskSpace;
-use api::wire::peer::{GroupSpace, HelloResponse};
-use api::{GroupId, NodeId, Unavailable};
+use api::{NodeId, Unavailable};
+
+use crate::budgets::DiskReport;
+use crate::shares::Work;
 
 /// How long a voter's report stays valid, which is a few hellos. A voter that is silent for longer
 /// may not be accepting entries.
 const REPORT_TTL: Duration = Duration::from_secs(5);
-
-/// A disk has headroom if its free space exceeds the reserve by 1/n of it. A leader that is low on
-/// space transfers leadership only to such a node, so that leadership does not bounce.
-const MARGIN_PARTS: u64 = 4;
 
 /// The free space that the other voters have reported.
 #[derive(Default)]
 pub struct Disks {
     /// Written after each round of hellos, and read on the write path.
     reports: Mutex<BTreeMap<NodeId, Report>>,
-}
-
-/// What a node reports about its disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DiskReport {
-    /// The free space of the file system, and the reserve.
-    pub space: DiskSpace,
-    /// The free space below which the node takes no entries.
-    pub floor_bytes: u64,
-    /// The space that each group's deletes may take at a time.
-    pub delete_bytes: BTreeMap<GroupId, u64>,
-    /// The free pages in each state that count as free space for writes to that group.
-    pub reusable_bytes: BTreeMap<GroupId, u64>,
-    /// The part of the reserve that writes to any group may use, because rows were deleted.
-    pub credit_bytes: u64,
-    /// The most history that a collection may keep in one group, if the disk limits that.
-    pub history_bytes_max: Option<u64>,
-}
-
-impl DiskReport {
-    /// Reads the report in a hello response. Release 0.1.0 sends none.
-    pub fn from_hello(hello: &HelloResponse) -> Option<Self> {
-        let HelloResponse { free_bytes, reserve_bytes, history_bytes_max, .. } = *hello;
-        let by_group = |spaces: &[GroupSpace]| {
-            spaces.iter().map(|space| (GroupId(space.group), space.bytes)).collect()
-        };
-        (reserve_bytes > 0).then(|| Self {
-            space: DiskSpace { free_bytes, reserve_bytes },
-            floor_bytes: hello.floor_bytes,
-            delete_bytes: by_group(&hello.delete_budgets),
-            reusable_bytes: by_group(&hello.reusable),
-            credit_bytes: hello.credit_bytes,
-            history_bytes_max,
-        })
-    }
-
-    /// Adds the report to a hello response.
-    pub fn add_to(self, hello: &mut HelloResponse) {
-        hello.free_bytes = self.space.free_bytes;
-        hello.reserve_bytes = self.space.reserve_bytes;
-        hello.history_bytes_max = self.history_bytes_max;
-        hello.floor_bytes = self.floor_bytes;
-        hello.credit_bytes = self.credit_bytes;
-
-        let space = |(GroupId(group), bytes)| GroupSpace { group, bytes };
-        hello.reusable = self.reusable_bytes.into_iter().map(space).collect();
-        hello.delete_budgets = self.delete_bytes.into_iter().map(space).collect();
-    }
-
-    /// Whether the free space is below the floor.
-    pub fn is_below_floor(&self) -> bool {
-        self.space.free_bytes < self.floor_bytes
-    }
-
-    /// Returns the space that the group can use before the disk reaches its floor.
-    pub(super) fn bytes_above_floor(&self, group: GroupId) -> u64 {
-        let free_bytes = self.space.free_bytes.checked_sub(self.floor_bytes);
-        free_bytes.map_or(0, |free_bytes| free_bytes + self.reusable_in(group))
-    }
-
-    /// Returns the free pages of the group's state that count as free space.
-    pub(super) fn reusable_in(&self, group: GroupId) -> u64 {
-        self.reusable_bytes.get(&group).copied().unwrap_or(0)
-    }
-
-    /// Returns what the group's deletes may take at a time. Older releases do not say, and neither
-    /// does a node before it has measured the group.
-    pub(super) fn delete_bytes(&self, group: GroupId) -> u64 {
-        match self.delete_bytes.get(&group) {
-            _ if self.is_below_floor() => 0,
-            Some(bytes) => *bytes,
-            None => self.bytes_above_floor(group) / 8,
-        }
-    }
-
-    /// Returns the space for writes to `group`, once `growth_bytes` more are used. The meta group
-    /// hardly grows, and accepts writes whenever some data group does.
-    pub fn space_for(&self, group: GroupId, growth_bytes: u64) -> DiskSpace {
-        let reusable_bytes = match group {
-            GroupId::META => self.reusable_bytes.values().max(),
-            _ => self.reusable_bytes.get(&group),
-        };
-        let counted_bytes = self.credit_bytes.max(*reusable_bytes.unwrap_or(&0));
-        let free_bytes = self.space.free_bytes.saturating_add(counted_bytes);
-        DiskSpace { free_bytes: free_bytes.saturating_sub(growth_bytes), ..self.space }
-    }
 }
 
 /// A voter's latest report.
@@ -131,12 +43,6 @@ impl Report {
     }
 }
 
-/// Returns `disk` with its reserve raised by the headroom margin.
-pub fn with_margin(disk: DiskSpace) -> DiskSpace {
-    let reserve_bytes = disk.reserve_bytes.saturating_add(disk.reserve_bytes / MARGIN_PARTS);
-    DiskSpace { reserve_bytes, ..disk }
-}
-
 impl Disks {
     /// Records a voter's free space, or `None` if its hello response did not include it.
     pub fn record(&self, voter: NodeId, disk: Option<DiskReport>) {
@@ -145,35 +51,32 @@ impl Disks {
 
     /// Whether the voter last reported free space below its reserve.
     pub fn is_short(&self, voter: NodeId) -> bool {
-        self.disk_of(voter).is_some_and(|disk| disk.is_short())
+        let reports = self.reports.lock();
+        let disk = reports.get(&voter).and_then(|report| report.disk.as_ref());
+        disk.is_some_and(|disk| disk.space.is_short())
     }
 
     /// Whether the voter has recently reported, and its free space was not below its floor.
     pub fn is_above_floor(&self, voter: NodeId) -> bool {
-        let reports = self.reports.lock();
-        let report = reports.get(&voter).filter(|report| report.is_recent());
-        report.is_some_and(|report| !report.disk.as_ref().is_some_and(DiskReport::is_below_floor))
+        self.has_space_for(voter, Work::Delete, true)
     }
 
-    /// Whether the voter recently reported enough free space for its reserve and the margin.
+    /// Whether the voter has recently reported enough free space to take over as leader. That is
+    /// more than its reserve, so that leadership does not bounce.
     pub fn has_headroom(&self, voter: NodeId) -> bool {
-        let is_recent = self.reports.lock().get(&voter).is_some_and(Report::is_recent);
-        is_recent && self.disk_of(voter).is_some_and(|disk| !with_margin(disk).is_short())
+        self.has_space_for(voter, Work::Background, false)
     }
 
-    /// Returns the space that the voter has for writes to `group`, if it has recently reported it.
-    pub(super) fn space_for(&self, voter: NodeId, group: GroupId) -> Option<DiskSpace> {
+    fn has_space_for(&self, voter: NodeId, work: Work, if_unknown: bool) -> bool {
         let reports = self.reports.lock();
-        let report = reports.get(&voter).filter(|report| report.is_recent())?;
-        Some(report.disk.as_ref()?.space_for(group, 0))
-    }
-
-    fn disk_of(&self, voter: NodeId) -> Option<DiskSpace> {
-        Some(self.reports.lock().get(&voter)?.disk.as_ref()?.space)
+        let Some(report) = reports.get(&voter).filter(|report| report.is_recent()) else {
+            return false;
+        };
+        report.disk.as_ref().map_or(if_unknown, |disk| disk.spare_bytes(work).is_some())
     }
 
     /// Returns the lowest limit on history that any of the voters has recently reported.
-    pub(super) fn history_bytes_max(&self, voters: &Voters) -> Option<u64> {
+    pub(crate) fn history_bytes_max(&self, voters: &Voters) -> Option<u64> {
         let reports = self.reports.lock();
         let known = voters.iter().flatten().filter_map(|voter| reports.get(voter));
         let recent = known.filter(|report| report.is_recent());
@@ -182,7 +85,7 @@ impl Disks {
 
     /// Returns the most `bytes` that a majority of the voters has. `own` is the report of `me`, and
     /// stands in for missing ones. While any disk is low, a silent voter has none.
-    pub(super) fn on_majority(
+    pub(crate) fn on_majority(
         &self,
         me: NodeId,
         own: &DiskReport,
@@ -207,7 +110,7 @@ impl Disks {
     /// Rejects writes unless a majority of the voters has free space, as `space` reads it from
     /// their reports. `own` is the report of `me`. Writes are never rejected while no voter is
     /// known to be low on space.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &self,
         me: NodeId,
         own: &DiskReport,
@@ -304,22 +207,6 @@ mod tests {
         let calm = reports([free; 4]);
         tokio::time::advance(2 * REPORT_TTL).await;
         assert_eq!(calm.admit_on(FREE), Ok(()));
-    }
-
-    #[test]
-    fn a_report_survives_a_hello() {
-        let sent = DiskReport {
-            credit_bytes: 9,
-            space: FREE,
-            floor_bytes: 100,
-            delete_bytes: [(GroupId(2), 5)].into(),
-            reusable_bytes: [(GroupId(2), 7)].into(),
-            history_bytes_max: Some(0),
-        };
-        let mut hello = HelloResponse::default();
-        assert_eq!(DiskReport::from_hello(&hello), None);
-        sent.clone().add_to(&mut hello);
-        assert_eq!(DiskReport::from_hello(&hello), Some(sent));
     }
 
     #[test]

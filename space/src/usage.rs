@@ -9,6 +9,9 @@ use disk::FileUsage;
 /// index entries, and partly filled pages.
 const STATE_COST: u64 = 2;
 
+/// The size of each collection's history, by group.
+pub type Histories = BTreeMap<GroupId, Vec<u64>>;
+
 /// One measurement of a node's data files. Files that could not be measured are absent.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
@@ -32,15 +35,20 @@ impl Usage {
     pub fn state_bytes(&self, group: GroupId) -> Option<u64> {
         self.states.get(&group).map(|state| state.used_bytes)
     }
+
+    /// The size of the data in the fullest map.
+    pub(crate) fn fullest_bytes(&self) -> u64 {
+        self.states.values().map(|state| state.used_bytes).fold(self.log_bytes(), u64::max)
+    }
 }
 
 /// By how much the rows of each state have shrunk since their peak.
 #[derive(Debug, Default)]
-pub(super) struct Deleted(BTreeMap<GroupId, u64>);
+pub(crate) struct Deleted(BTreeMap<GroupId, u64>);
 
 impl Deleted {
     /// Follows two measurements. A file that has shrunk has returned its space to the disk.
-    pub(super) fn update(&mut self, before: &Usage, now: &Usage) {
+    pub(crate) fn update(&mut self, before: &Usage, now: &Usage) {
         let deleted = |(gid, row_bytes): (&GroupId, &u64)| {
             let has_shrunk = now.states.get(gid)?.file_bytes < before.states.get(gid)?.file_bytes;
             let peak_bytes = before.row_bytes.get(gid)? + self.0.get(gid).unwrap_or(&0);
@@ -49,7 +57,7 @@ impl Deleted {
         self.0 = now.row_bytes.iter().filter_map(deleted).collect();
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.0.values().sum()
     }
 }
@@ -57,7 +65,7 @@ impl Deleted {
 /// The writes that the last measurement may have missed: those since, and those of the interval
 /// before it, which may not have been committed in time.
 #[derive(Debug, Default)]
-pub(super) struct Growth {
+pub(crate) struct Growth {
     current: Interval,
     previous: Interval,
 }
@@ -73,48 +81,48 @@ struct Interval {
 }
 
 impl Growth {
-    pub(super) fn add_commands(&mut self, group: GroupId, bytes: u64) {
+    pub(crate) fn add_commands(&mut self, group: GroupId, bytes: u64) {
         self.current.log_bytes += bytes;
         *self.current.state_bytes.entry(group).or_default() += STATE_COST * bytes;
     }
 
-    pub(super) fn add_system_rows(&mut self, group: GroupId, bytes: u64) {
+    pub(crate) fn add_system_rows(&mut self, group: GroupId, bytes: u64) {
         *self.current.state_bytes.entry(group).or_default() += bytes;
     }
 
-    pub(super) fn add_deletes(&mut self, group: GroupId, bytes: u64) {
+    pub(crate) fn add_deletes(&mut self, group: GroupId, bytes: u64) {
         *self.current.delete_bytes.entry(group).or_default() += bytes;
     }
 
-    pub(super) fn add_received(&mut self, bytes: u64, system_bytes: u64) {
+    pub(crate) fn add_received(&mut self, bytes: u64, system_bytes: u64) {
         self.current.received_bytes += (1 + STATE_COST) * bytes + system_bytes;
     }
 
     /// Starts the next interval, after a measurement.
-    pub(super) fn rotate(&mut self) {
+    pub(crate) fn rotate(&mut self) {
         self.previous = std::mem::take(&mut self.current);
     }
 
-    pub(super) fn log_bytes(&self) -> u64 {
+    pub(crate) fn log_bytes(&self) -> u64 {
         self.current.log_bytes + self.previous.log_bytes
     }
 
-    pub(super) fn state_bytes(&self, group: GroupId) -> u64 {
+    pub(crate) fn state_bytes(&self, group: GroupId) -> u64 {
         let intervals = [&self.current, &self.previous];
         intervals.iter().filter_map(|interval| interval.state_bytes.get(&group)).sum()
     }
 
-    pub(super) fn delete_bytes(&self, group: GroupId) -> u64 {
+    pub(crate) fn delete_bytes(&self, group: GroupId) -> u64 {
         let intervals = [&self.current, &self.previous];
         intervals.iter().filter_map(|interval| interval.delete_bytes.get(&group)).sum()
     }
 
-    pub(super) fn received_bytes(&self) -> u64 {
+    pub(crate) fn received_bytes(&self) -> u64 {
         self.current.received_bytes + self.previous.received_bytes
     }
 
     /// The growth of all files together, from the writes that this node has admitted.
-    pub(super) fn total_bytes(&self) -> u64 {
+    pub(crate) fn total_bytes(&self) -> u64 {
         let states = self.current.state_bytes.values().chain(self.previous.state_bytes.values());
         self.log_bytes() + states.sum::<u64>()
     }

@@ -86,4 +86,4 @@ pub use store::backlog::payload_bytes;
 pub use store::raft_machine::SnapshotHandle;
 pub use store::recovery::{self, OpenError};
 pub use store::repair::Repair;
-pub use store::{Applied, DiskLimits, Driver, LogWatermark, OpenOptions, Store, scrub};
+pub use store::{Applied, Driver, LogWatermark, OpenOptions, Store, scrub};

@@ -39,7 +39,7 @@ use super::cut::Timeouts;
 use super::unavailable;
 use raft::group::Group;
 use raft::node::Node;
-use space::peers;
+use space::Work;
 
 /// How long a spool is kept after it was read to its end, in case the last response was lost.
 const KEEP_AFTER_READ: Duration = Duration::from_secs(15);
@@ -208,7 +208,8 @@ async fn start(
         Some(_) => spools.etcd_slots.file_bytes(),
         None => node.space.usage().states.values().map(|state| state.used_bytes).sum(),
     };
-    let source = if has_space_for_files(node, file_bytes) {
+    // With less than twice their size, files would take the space of history and snapshots.
+    let source = if node.space.fits(Work::Background, 2 * file_bytes) {
         let path = node.options.data.join(format!("spool-{}-{}", key.0, key.1));
         SpoolSource::File(FileSpool::start(path, store, encoder).await.map_err(unavailable)?)
     } else {
@@ -221,13 +222,6 @@ async fn start(
     spools.open.lock().insert(key, spool);
     tokio::spawn(expire(Arc::clone(spools), key, weak));
     Ok(())
-}
-
-/// Whether spool files of this size fit twice above the reserve. With less, they would take the
-/// space that history and snapshots need.
-fn has_space_for_files(node: &Node, bytes: u64) -> bool {
-    let disk = peers::with_margin(node.space.metrics());
-    disk.free_bytes.saturating_sub(2 * bytes) >= disk.reserve_bytes
 }
 
 /// Drops the spool once it has been read or is idle for too long, or when the disk runs low.
@@ -287,16 +281,14 @@ impl Spool {
     fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
         match &self.source {
             SpoolSource::File(_) => {
-                let is_low = peers::with_margin(node.space.metrics()).is_short();
+                let is_low = !node.space.allows(Work::Background);
                 is_low.then_some("the disk is nearly full")
             }
             // Only the operator's backup may use up the reserve, which all writes need.
             SpoolSource::Direct(direct) if self.etcd_slot.is_some() => {
-                direct.reason_to_cancel(node, node.space.metrics().reserve_bytes)
+                direct.reason_to_cancel(node, Work::Write)
             }
-            SpoolSource::Direct(direct) => {
-                direct.reason_to_cancel(node, node.options.storage.disk_floor_bytes)
-            }
+            SpoolSource::Direct(direct) => direct.reason_to_cancel(node, Work::Delete),
         }
     }
 }

@@ -7,7 +7,7 @@ use api::topology::{State, Topology, TopologyChange, Zone};
 use api::{GroupId, NodeId, majority, version};
 use raft::Node;
 use raft::group::view::Cluster;
-use space::peers;
+use space::Work;
 
 /// How long a copy waits for a node that does not work, before another may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
@@ -44,11 +44,10 @@ impl Health {
         let states = node.space.usage().states.into_iter();
         health.bytes.extend(states.map(|(gid, state)| (gid, state.used_bytes)));
 
-        let own = node.space.metrics();
-        health.usable_bytes.insert(cluster.me, own.free_bytes.saturating_sub(own.reserve_bytes));
+        health.usable_bytes.insert(cluster.me, node.space.spare_bytes(Work::Write).unwrap_or(0));
         health.machines.insert(cluster.me, node.machine.clone());
         health.zones.insert(cluster.me, node.options.zone.clone());
-        let is_fit = !node.avoids_leading() && !peers::with_margin(own).is_short();
+        let is_fit = !node.avoids_leading() && node.space.allows(Work::Background);
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
 
         for (id, member) in topology.members() {

@@ -22,7 +22,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use api::{GroupId, NodeId, majority};
-use space::Space;
+use space::{Space, Work};
 
 use crate::group::view::Cluster;
 use crate::group::{Group, Leadership};
@@ -73,7 +73,7 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
 
     let others = voters.into_iter().filter(|id| *id != gone);
     let candidates = candidates(group.gid, others, |id| {
-        if id == cluster.me { space.metrics().is_short() } else { space.disks.is_short(id) }
+        if id == cluster.me { !space.allows(Work::Write) } else { space.disks.is_short(id) }
     });
 
     let moment = turn / CHANCES;

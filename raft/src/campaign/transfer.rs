@@ -12,7 +12,7 @@ use openraft::metrics::RaftMetrics;
 use api::wire::peer;
 use api::wire::peer::campaign_client::CampaignClient;
 use api::{GroupId, NodeId, majority};
-use space::Space;
+use space::{Space, Work};
 
 use crate::consensus::Types;
 use crate::group::Group;
@@ -157,7 +157,7 @@ pub(crate) async fn watch_disk(node: Arc<Node>, cluster: Arc<Cluster>) {
             node.slowness.lock().record_fault();
         }
 
-        let is_urgent = cluster.view().standing.yields || node.space.metrics().is_short();
+        let is_urgent = cluster.view().standing.yields || !node.space.allows(Work::Write);
         let is_unfit = is_slow || is_urgent;
         let transferred = is_unfit && transfer_to_healthy(&cluster, &node.space, is_urgent).await;
         tokio::time::sleep(if transferred { PAUSE } else { POLL_INTERVAL }).await;
@@ -183,7 +183,8 @@ async fn transfer_to_healthy(cluster: &Cluster, space: &Space, is_urgent: bool) 
     let is_fast = |id| view.hello_response(id).is_some_and(|hello| !hello.slow_disk);
     let will_do = |id| is_urgent && view.report(id).is_some_and(|report| !report.has_fault());
     let has_space = |id| {
-        space.disks.has_headroom(id) || (space.is_below_floor() && space.disks.is_above_floor(id))
+        space.disks.has_headroom(id)
+            || (!space.allows(Work::Delete) && space.disks.is_above_floor(id))
     };
 
     let mut started = false;

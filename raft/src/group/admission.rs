@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
-use space::{DELETE_BYTES_MAX, DeleteCost, SpaceBudget, WriteCost};
+use space::{DELETE_BYTES_MAX, DeleteCost, Work, WriteCost};
 use state::cost::{self, UnappliedValues};
 
 use super::rejected::Rejected;
@@ -28,8 +28,7 @@ struct Estimate {
 /// The estimate for the entries of one request to a follower.
 #[derive(Default)]
 struct EntriesCost {
-    added_bytes: u64,
-    copied_bytes: u64,
+    cost: WriteCost,
     /// As on the leader, these only hold back what follows.
     key_bytes: u64,
 }
@@ -60,9 +59,7 @@ impl Shared {
 
             let estimates = self.estimate(decoded, budget.left_bytes()).await;
             for Estimate { place, delete, write } in estimates {
-                let fits = budget.covers_write(write)
-                    && delete.is_none_or(|cost| self.space.admit_delete(self.gid, budget, cost));
-                if !fits {
+                if !self.space.admit_cost(self.gid, budget, write, delete) {
                     key_bytes.remove(&place);
                     places.push(place);
                 }
@@ -114,7 +111,7 @@ impl Group {
 
     /// On a follower: whether this node has the space to receive a state of `bytes`.
     pub(crate) fn admit_snapshot(&self, bytes: u64) -> bool {
-        let fits = !self.shared.space.is_below_floor() && self.store.has_space_for(bytes);
+        let fits = self.shared.space.allows(Work::Delete) && self.store.has_space_for(bytes);
         self.record_space(fits);
         fits
     }
@@ -141,11 +138,7 @@ impl Group {
         if self.gid != GroupId::META && spare_bytes < DELETE_BYTES_MAX {
             let mut unapplied = self.unapplied.lock().clone();
             let estimate = self.estimate_entries(entries, &mut unapplied, spare_bytes).await;
-
-            let budget =
-                SpaceBudget::for_follower(spare_bytes.saturating_sub(estimate.copied_bytes));
-            let cost = DeleteCost { bytes: estimate.added_bytes, is_divisible: false };
-            if cost.bytes > 0 && !space.admit_delete(self.gid, budget, cost) {
+            if !space.admit_entries(self.gid, spare_bytes, estimate.cost) {
                 return false;
             }
             *self.unapplied.lock() = unapplied;
@@ -182,15 +175,15 @@ impl Group {
 
         for Estimate { place, delete, write } in self.shared.estimate(commands, bytes_max).await {
             writes_by_entry.entry(place).or_default().push(write.added_bytes);
-            total.added_bytes += delete.map_or(0, |cost| cost.bytes);
-            total.copied_bytes = write.copied_bytes.max(total.copied_bytes);
+            total.cost.added_bytes += delete.map_or(0, |cost| cost.bytes);
+            total.cost.copied_bytes = write.copied_bytes.max(total.cost.copied_bytes);
         }
 
         // The leader does not add up an entry's writes. They must fit into a part of the reserve
         // all the same, or the entry would block the group.
-        let rest_max = self.shared.space.metrics().reserve_bytes / 4;
+        let rest_max = self.shared.space.thresholds.step_bytes();
         for costs in writes_by_entry.values() {
-            total.added_bytes += cost::entry_cost(costs, rest_max);
+            total.cost.added_bytes += cost::entry_cost(costs, rest_max);
         }
         total
     }

@@ -19,9 +19,6 @@ pub const LOG_FOLDER: &str = "replication";
 /// The folder of the states and their snapshots, within the data directory.
 pub const STATE_FOLDER: &str = "state";
 
-/// The most that a copy of a state must leave free above the floor.
-const FLOOR_MARGIN_BYTES_MAX: u64 = 64 << 20;
-
 /// Returns each group's state folder in the data directory `data`, sorted by group id. Entries
 /// that cannot be listed are left out.
 pub fn state_folders(data: &Path) -> Vec<(GroupId, PathBuf)> {
@@ -106,15 +103,6 @@ impl StorageOptions {
     /// Returns the reserve and the floor.
     pub fn thresholds(&self) -> Thresholds {
         Thresholds { reserve_bytes: self.disk_reserve_bytes, floor_bytes: self.disk_floor_bytes }
-    }
-
-    /// Returns the limits for copies of a state. A copy may use most of the reserve, and stops far
-    /// enough above the floor for the log entries that arrive meanwhile.
-    pub fn disk_limits(&self) -> state::DiskLimits {
-        let reserve_bytes = self.disk_reserve_bytes;
-        let margin_bytes = reserve_bytes.saturating_sub(self.disk_floor_bytes) / 8;
-        let spare_bytes = self.disk_floor_bytes + margin_bytes.min(FLOOR_MARGIN_BYTES_MAX);
-        state::DiskLimits { reserve_bytes, spare_bytes }
     }
 }
 

@@ -27,9 +27,6 @@ const OUTVOTED: &str = "outvoted";
 /// Where a folder is put together.
 const PARTIAL: &str = "partial";
 
-/// Files that only differed are kept while this many times the reserve is free.
-const RESERVES_FREE_MIN: u64 = 2;
-
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the folder for a replica's old files.
@@ -108,8 +105,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
 
 /// Runs one round of [`watch`], and returns whether a folder is left.
 pub(crate) async fn refresh(node: &Node) -> bool {
-    let space = node.space.metrics();
-    let is_low = space.free_bytes < space.reserve_bytes.saturating_mul(RESERVES_FREE_MIN);
+    let is_low = !node.space.allows(space::Work::Background);
     let data = node.options.data.clone();
     let folders = blocking(move || prune(&data, is_low)).await;
 

@@ -39,7 +39,7 @@ use api::snapshot::SnapshotRequested;
 use api::topology::{State, Topology};
 use api::{ClusterId, GroupId, Unavailable};
 use disk::{DirectoryLock, Fault};
-use space::Space;
+use space::{Space, Work};
 use state::MetaView;
 
 use self::claim::{Claim, StartError};
@@ -286,7 +286,7 @@ impl Node {
             return Some(closed.progress.clone());
         }
         let no_space = self.space.own().err()?;
-        if self.space.is_below_floor() {
+        if !self.space.allows(Work::Delete) {
             let free_bytes = self.space.metrics().free_bytes;
             return Some(format!(
                 "disk full: {free_bytes} bytes free; {}, this node waits for space or inodes",

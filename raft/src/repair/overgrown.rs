@@ -53,6 +53,5 @@ fn is_overgrown(node: &Node, view: &View, group: &Group) -> bool {
     }
     let copy_bytes = view.remotes.get(&group.gid).map_or(0, |remote| remote.state_bytes());
     let own_bytes = node.space.usage().states.get(&group.gid).map_or(0, |state| state.file_bytes);
-    let spare_bytes = node.options.storage.disk_limits().spare_bytes;
-    copy_bytes > 0 && copy_bytes + spare_bytes <= node.space.metrics().free_bytes + own_bytes
+    copy_bytes > 0 && node.space.fits_copy(copy_bytes, own_bytes)
 }

@@ -244,14 +244,12 @@ impl<'a> StateRepair<'a> {
 
     /// Deletes the old state if the new one fits only in its place (S3).
     async fn make_space(&self, bytes: u64) -> Result<(), String> {
-        let spare_bytes = self.node.options.storage.disk_limits().spare_bytes;
-        let needed_bytes = bytes.saturating_add(spare_bytes);
-        let free_bytes = self.node.space.metrics().free_bytes;
-        if needed_bytes <= free_bytes {
+        let space = &self.node.space;
+        if space.fits_copy(bytes, 0) {
             return Ok(());
         }
 
-        if needed_bytes > free_bytes + self.on_disk(Repair::file_bytes).await {
+        if !space.fits_copy(bytes, self.on_disk(Repair::file_bytes).await) {
             return Err("its copy does not fit on this node's disk".to_owned());
         }
         let data = &self.node.options.data;

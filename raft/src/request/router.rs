@@ -32,8 +32,7 @@ use std::sync::Arc;
 use api::action::Maintenance;
 use api::service::{Call, Consistency, Found, Get, RequestError, Route};
 use api::{CollectionId, GroupId, MetaOperation, ShardId, Verdict};
-use space::deleted_values::DeletedValues;
-use space::ids::IdSpace;
+use space::IdSpace;
 use state::MetaView;
 use state::read::ReadError;
 
@@ -52,7 +51,6 @@ pub struct Router {
     pub node: Arc<Node>,
     ids: RequestIds,
     id_space: IdSpace,
-    deleted_values: DeletedValues,
     quotas: quota::Meters,
 }
 
@@ -78,15 +76,8 @@ impl Router {
     /// Creates the router of `node`. `nonce` must be random for each process start.
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
         let ids = RequestIds::new(nonce, Arc::clone(&node.peers.upgrade));
-        let storage = &node.options.storage;
-        let reserve_bytes = storage.disk_reserve_bytes.saturating_sub(storage.disk_floor_bytes);
-        Self {
-            node,
-            ids,
-            id_space: IdSpace::new(reserve_bytes),
-            deleted_values: DeletedValues::new(),
-            quotas: quota::Meters::default(),
-        }
+        let id_space = IdSpace::new(Arc::clone(&node.space));
+        Self { node, ids, id_space, quotas: quota::Meters::default() }
     }
 
     fn attempts(&self, call: Call) -> Attempts {

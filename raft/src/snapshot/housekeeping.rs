@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use api::version::STATE_COPIES;
 use api::{GroupId, majority};
-use space::{Space, peers};
+use space::{Space, Work};
 use state::SnapshotFile;
 
 use super::purge::PurgeLimits;
@@ -190,7 +190,7 @@ impl Housekeeper {
     /// Does nothing while a snapshot is being received, because that one replaces the log.
     async fn purge(&self, group: &Group) {
         let Ok(_permit) = group.arrival.try_acquire() else { return };
-        let is_short = self.space.metrics().is_short();
+        let is_short = !self.space.allows(Work::Write);
         let needs_space = is_short || (self.space.log_is_long() && self.has_copies());
         let takes_snapshots = self.takes_snapshots(group);
         let passes_snapshot = if takes_snapshots {
@@ -202,7 +202,7 @@ impl Housekeeper {
         // A follower that needs the whole state costs far more space than the entries it lacks.
         let mut bytes_max = self.log_bytes_kept_in_map();
         if is_short {
-            bytes_max = bytes_max.min(self.options.disk_reserve_bytes / LONG_DIVISOR / self.logs());
+            bytes_max = bytes_max.min(self.space.thresholds.step_bytes() / self.logs());
         }
         let limits = PurgeLimits {
             snapshot: group.newest_snapshot(),
@@ -258,10 +258,8 @@ impl Housekeeper {
     /// Whether a snapshot would stay, instead of taking the disk so low that it is deleted. One
     /// that nobody has requested must also leave a margin, or it would be built again and again.
     fn has_space_for_snapshot(&self, bytes: u64, is_requested: bool) -> bool {
-        let disk = self.space.metrics();
-        let disk = if is_requested { disk } else { peers::with_margin(disk) };
-        let spare_bytes = disk.free_bytes.saturating_sub(disk.reserve_bytes);
-        bytes <= spare_bytes.max(SMALL_SNAPSHOT_BYTES)
+        let work = if is_requested { Work::Write } else { Work::Background };
+        bytes <= SMALL_SNAPSHOT_BYTES || self.space.fits(work, bytes)
     }
 
     fn backs_off(&self, gid: GroupId) -> bool {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use space::Work;
 use tokio::time::{Instant, sleep};
 
 use crate::host::storage::OnDiskFloor;
@@ -29,7 +30,7 @@ pub(super) async fn watch(node: Arc<Node>) {
             node.fault(&fault);
         }
 
-        let is_below = node.space.is_below_floor();
+        let is_below = !node.space.allows(Work::Delete);
         let free_bytes = node.space.metrics().free_bytes;
         if is_below && node.options.storage.on_disk_floor == OnDiskFloor::Exit {
             (node.world.on_fatal)(Fatal::DiskFull { free_bytes });
@@ -52,7 +53,7 @@ pub(super) async fn wait_to_open(node: &Node) {
             && node.space.metrics().free_bytes >= OPEN_BYTES
             && started.elapsed() >= OPEN_PAUSE
     };
-    while node.space.is_below_floor() && !may_open() {
+    while !node.space.allows(Work::Delete) && !may_open() {
         node.waits_for("waiting for free disk space or inodes".to_owned());
         kept_files::refresh(node).await;
         sleep(POLL_INTERVAL / 4).await;

@@ -102,7 +102,7 @@ impl NetVote<Types> for Link {
         let mut ttl = option.hard_ttl();
         // A node that is low on disk space delays its pre-vote, so that others campaign first. It
         // leaves time for the response, because it may be the only electable node.
-        if self.network.space.metrics().is_short() {
+        if !self.network.space.allows(space::Work::Write) {
             ttl /= 2;
             tokio::time::sleep(ttl).await;
         }

@@ -265,7 +265,7 @@ impl Node {
         let incarnation = self.registry.identity().incarnation;
         Ok(state::OpenOptions {
             map_bytes: if gid > later.0 { later.1 } else { *map_bytes },
-            disk_limits: self.options.storage.disk_limits(),
+            thresholds: self.space.thresholds,
             driver: disk.state_driver(),
             flush: disk.flush(),
             on_fault: Arc::new(self.faults.reporter()),

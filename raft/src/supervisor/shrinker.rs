@@ -97,8 +97,7 @@ impl Shrinker {
     fn due_files(&mut self) -> Vec<(DataFile, FileUsage)> {
         let usage = self.node.space.usage();
         let disk = self.node.space.metrics();
-        let limits = self.node.options.storage.disk_limits();
-        let spare_bytes = limits.spare_bytes_for_shrink(disk.free_bytes);
+        let spare_bytes = self.node.space.thresholds.shrink_stops_at(disk.free_bytes);
 
         let now = Instant::now();
         let mut files: Vec<_> = usage.log.into_iter().map(|log| (DataFile::Log, log)).collect();

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use disk::FileUsage;
+
 use super::*;
 
 const MIB: u64 = 1 << 20;
@@ -45,24 +47,24 @@ fn below_the_reserve_writes_are_rejected_and_the_process_keeps_running() {
     let space = with_free(499);
     assert!(matches!(space.own(), Err(Unavailable::DiskFull { .. })));
     assert!(matches!(admit(&space, FIRST, 1), Err(Unavailable::DiskFull { .. })));
-    assert!(!space.is_below_floor());
+    assert!(space.allows(Work::Delete));
 }
 
 #[test]
 fn below_the_floor_is_reported() {
     let space = with_free(99);
-    assert!(space.is_below_floor());
+    assert!(!space.allows(Work::Delete));
 }
 
 #[test]
 fn reusable_pages_count_for_their_own_group_until_close_to_the_floor() {
-    let space = with_free(200);
+    let space = with_free(150);
     record_state(&space, file(3000, 1000), &[]);
     assert_eq!(admit(&space, FIRST, 0), Ok(()));
     assert_eq!(admit(&space, GroupId::META, 0), Ok(()));
     assert_eq!(space.own(), Ok(()));
     assert!(admit(&space, SECOND, 0).is_err());
-    space.record_free(199 * MIB);
+    space.record_free(149 * MIB);
     assert!(admit(&space, FIRST, 0).is_err());
 }
 
@@ -90,26 +92,38 @@ fn deleted_rows_count_without_free_pages_until_they_are_replaced_or_their_file_s
 }
 
 #[test]
-fn the_pages_of_an_emptier_file_count_even_closer_to_the_floor() {
-    for (free, used, is_admitted) in
-        [(150, 3000, true), (150, 3001, false), (125, 0, true), (124, 0, false)]
-    {
-        let space = with_free(free);
-        record_state(&space, file(used, 3000), &[]);
-        assert_eq!(admit(&space, FIRST, 0).is_ok(), is_admitted, "{free}, {used}");
+fn no_measurement_lets_writes_take_the_space_for_deletes_or_leases() {
+    let sizes = [0, 30, 149, 150, 300, 499, 500, 3000];
+    for (free, reusable) in sizes.into_iter().flat_map(|free| sizes.map(|pages| (free, pages))) {
+        for lease_end in sizes {
+            let space = with_free(free);
+            for rows in [9000, 0] {
+                let usage = Usage {
+                    states: [(FIRST, file(1000, reusable))].into(),
+                    row_bytes: [(FIRST, rows * MIB)].into(),
+                    lease_end_bytes: lease_end * MIB,
+                    log: None,
+                };
+                space.record_usage(usage, &Histories::new());
+            }
+
+            // A command takes three times its length, and the last one may cross the limit.
+            let admitted = (0..2000).take_while(|_| admit(&space, FIRST, 1).is_ok()).count() as u64;
+            let Some(before_last) = admitted.checked_sub(1) else { continue };
+            assert!(free - 3 * before_last >= 150 + lease_end, "{free}, {reusable}, {lease_end}");
+        }
     }
 }
 
 #[test]
-fn a_long_log_needs_reusable_pages_of_its_own() {
-    for (log, is_admitted) in [(file(200, 0), true), (file(201, 49), false), (file(201, 50), true)]
-    {
-        let space = with_free(400);
-        let states = [(FIRST, file(1000, 3000))].into();
-        let usage = Usage { log: Some(log), states, ..Usage::default() };
-        space.record_usage(usage, &Histories::new());
-        assert_eq!(admit(&space, FIRST, 0).is_ok(), is_admitted, "{log:?}");
+fn a_leader_keeps_half_of_its_own_floor_whatever_the_majority_has() {
+    let space = with_free(80);
+    let voters = [[1, 2, 3].map(NodeId).into()];
+    for peer in [2, 3] {
+        space.disks.record(NodeId(peer), Some(with_free(100_000).report()));
     }
+    assert_eq!(space.admit(FIRST, 11 * MIB, ME, &voters), Ok(()));
+    assert!(space.admit(FIRST, 0, ME, &voters).is_err());
 }
 
 #[test]
@@ -170,7 +184,7 @@ async fn history_keeps_giving_way_while_the_disk_is_below_its_reserve() {
     for expected in [None, Some(300), Some(150)] {
         record_state(&space, file(600, 400), &[600]);
         assert_eq!(history_limit(&space), expected);
-        tokio::time::advance(Duration::from_secs(HALVING_SECONDS)).await;
+        tokio::time::advance(Duration::from_secs(history::HALVING_SECONDS)).await;
     }
 }
 
@@ -198,7 +212,7 @@ fn the_log_is_long_at_half_of_its_map_or_a_quarter_of_its_disk_space() {
 
 fn admit_range(space: &Space, voters: &Voters, size: u64) -> bool {
     let cost = DeleteCost { bytes: size * MIB, is_divisible: true };
-    space.admit_delete(FIRST, space.budget(FIRST, ME, voters), cost)
+    space.admit_cost(FIRST, space.budget(FIRST, ME, voters), WriteCost::default(), Some(cost))
 }
 
 #[test]
@@ -249,13 +263,14 @@ fn writes_leave_the_space_to_end_the_largest_leases() {
         let usage = Usage { lease_end_bytes: lease_end * MIB, ..Usage::default() };
         space.record_usage(usage, &Histories::new());
     };
-    record(500);
+    record(400);
     assert_eq!(admit(&space, FIRST, 0), Ok(()));
-    record(501);
+    record(401);
     assert!(admit(&space, FIRST, 0).is_err());
 
     let end = DeleteCost { bytes: 501 * MIB, is_divisible: false };
-    assert!(space.admit_delete(FIRST, space.budget(FIRST, ME, &[[ME].into()]), end));
+    let budget = space.budget(FIRST, ME, &[[ME].into()]);
+    assert!(space.admit_cost(FIRST, budget, WriteCost::default(), Some(end)));
 }
 
 #[test]
@@ -271,4 +286,17 @@ fn a_follower_goes_below_its_floor_only_if_the_group_needs_it() {
     space.record_free(140 * MIB);
     space.disks.record(NodeId(3), Some(with_free(200).report()));
     assert_eq!(spare(), Some(7));
+}
+
+#[test]
+fn a_follower_counts_more_free_pages_than_any_leader_does() {
+    let space = with_free(110);
+    record_state(&space, file(0, 3000), &[]);
+    let spare_bytes = space.bytes_for_entries(FIRST, ME, &[[ME].into()]).unwrap();
+    assert_eq!(spare_bytes, (60 + 400) * MIB);
+
+    let cost = WriteCost { added_bytes: 200 * MIB, copied_bytes: 60 * MIB };
+    let admitted = [(); 3].map(|()| space.admit_entries(FIRST, spare_bytes, cost));
+    assert_eq!(admitted, [true, true, false]);
+    assert!(space.admit_entries(FIRST, 0, WriteCost::default()));
 }

@@ -162,7 +162,7 @@ impl Shared {
     /// On a low disk, lets the next transaction reuse the pages that the last one has freed. LMDB
     /// keeps them for one more commit.
     pub(super) fn release_freed_pages(&self) -> Result<(), Fault> {
-        if self.free_bytes() >= self.options.disk_limits.reserve_bytes {
+        if self.free_bytes() >= self.options.thresholds.reserve_bytes {
             return Ok(());
         }
         let (environment, tables) = self.gate.tables()?;

@@ -12,6 +12,7 @@ use std::thread::{self, JoinHandle};
 use disk::fault::OrFault;
 use disk::pages::CompactCopy;
 use disk::{Environment, Fault};
+use space::Work;
 
 use super::{Shared, Store};
 use crate::format::system;
@@ -20,9 +21,6 @@ use crate::snapshot::Header;
 
 /// How much is read between two measurements of the free disk space.
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;
-
-/// Below the reserve, the state's file may grow by 1/n of the reserve during a copy.
-const GROWTH_PARTS: u64 = 4;
 
 /// The bytes of a compacted data file. Reading fails once the store is closed, or the disk is about
 /// to fill up. Reading and dropping both block.
@@ -73,7 +71,7 @@ impl Store {
         Ok(StateCopy {
             pages,
             header,
-            spare_bytes: shared.options.disk_limits.spare_bytes,
+            spare_bytes: shared.options.thresholds.stops_at(Work::Copy),
             shared,
             bytes_until_check: 0,
             environment,
@@ -91,14 +89,14 @@ impl StateCopy {
     /// Whether only the spare space is left, or the state's own file is growing into the reserve.
     /// It cannot reuse the pages that the copy reads, and keeps its size when the copy ends.
     fn fills_disk(&mut self) -> Result<bool, Fault> {
-        let reserve_bytes = self.shared.options.disk_limits.reserve_bytes;
+        let thresholds = self.shared.options.thresholds;
         let file_bytes = self.environment.usage()?.file_bytes;
         let free_bytes = self.shared.free_bytes();
-        if free_bytes >= reserve_bytes {
+        if free_bytes >= thresholds.stops_at(Work::Write) {
             self.admitted_file_bytes = file_bytes;
         }
         let grown_bytes = file_bytes.saturating_sub(self.admitted_file_bytes);
-        let takes_reserve = grown_bytes > reserve_bytes / GROWTH_PARTS;
+        let takes_reserve = grown_bytes > thresholds.step_bytes();
         Ok(takes_reserve
             || free_bytes < self.spare_bytes.saturating_add(CHECK_INTERVAL_BYTES as u64))
     }

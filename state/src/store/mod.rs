@@ -51,6 +51,7 @@ use api::metrics::StateMetrics;
 use disk::{Fault, FileUsage};
 use parking_lot::Mutex;
 use runtime::meter::{Counter, WorkMeter};
+use space::Work;
 use tokio::sync::{oneshot, watch};
 
 use crate::files::folder::Folder;
@@ -75,7 +76,7 @@ use thread::{Done, Message, StateWorker};
 
 pub use crate::machine::Entry;
 pub use copy::StateCopy;
-pub use options::{DiskLimits, Driver, LogWatermark, MAP_BYTES_DEFAULT, OnFault, OpenOptions};
+pub use options::{Driver, LogWatermark, MAP_BYTES_DEFAULT, OnFault, OpenOptions};
 pub use receive::{AcceptedCopy, IncomingCopy};
 
 /// Divides the timestamps of a log into the periods of [`Store::next_period`].
@@ -283,8 +284,7 @@ impl Store {
         self.shared.history_bytes.swap(0, Ordering::Relaxed)
     }
 
-    /// Whether the state's disk can take this many bytes, and keep [`DiskLimits::spare_bytes`].
-    /// Blocks briefly on the disk.
+    /// Whether the state's disk can take a copy of this many bytes. Blocks briefly on the disk.
     pub fn has_space_for(&self, bytes: u64) -> bool {
         self.shared.has_space_for(bytes)
     }
@@ -336,7 +336,7 @@ impl Shared {
     }
 
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
-        self.free_bytes() >= bytes.saturating_add(self.options.disk_limits.spare_bytes)
+        self.free_bytes() >= bytes.saturating_add(self.options.thresholds.stops_at(Work::Copy))
     }
 }
 

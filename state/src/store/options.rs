@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
+use space::Thresholds;
 
 use super::recovery::Marker;
 use crate::files::flush::{Flush, LmdbFlush};
@@ -45,23 +46,6 @@ pub enum Driver {
     Inline,
 }
 
-/// The amounts of free disk space at which a store holds back with snapshots and other copies.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DiskLimits {
-    /// The free space that clients' writes need.
-    pub reserve_bytes: u64,
-    /// The free space that every copy must leave.
-    pub spare_bytes: u64,
-}
-
-impl DiskLimits {
-    /// Returns the free space that a shrink must leave. It frees more than it takes, so a disk that
-    /// is already at its floor can afford a small one.
-    pub fn spare_bytes_for_shrink(self, free_bytes: u64) -> u64 {
-        self.spare_bytes.min(free_bytes / 2)
-    }
-}
-
 /// The options for opening a store.
 #[derive(Clone)]
 pub struct OpenOptions {
@@ -80,7 +64,7 @@ pub struct OpenOptions {
     /// The largest unpacked size accepted for a peer's snapshot.
     pub snapshot_raw_bytes_max: u64,
     /// The free disk space that copies of the state respect.
-    pub disk_limits: DiskLimits,
+    pub thresholds: Thresholds,
     /// How long a close waits for open views to be dropped.
     pub drain_timeout: Duration,
     /// The thread on which the state is changed.
@@ -112,7 +96,7 @@ impl OpenOptions {
             map_bytes: MAP_BYTES_DEFAULT,
             is_verified: false,
             snapshot_raw_bytes_max: SNAPSHOT_RAW_BYTES_MAX,
-            disk_limits: DiskLimits::default(),
+            thresholds: Thresholds::default(),
             drain_timeout: DRAIN_TIMEOUT_DEFAULT,
             driver: Driver::default(),
             flush: Arc::new(LmdbFlush),

@@ -72,7 +72,7 @@ impl Store {
         let workdir = shared.folder.workdir(&shared.snapshots.next_workdir())?;
         let data = workdir.data();
         let mut copy = self.copy()?;
-        copy.spare_bytes = shared.options.disk_limits.spare_bytes_for_shrink(shared.free_bytes());
+        copy.spare_bytes = shared.options.thresholds.shrink_stops_at(shared.free_bytes());
         write_file(&mut copy, &data, copy_bytes).or_fault("copy data file", &data)?;
         drop(copy);
 

@@ -10,6 +10,7 @@ use disk::Fault;
 use disk::fault::OrFault;
 use disk::file::rename_durably;
 use failpoints::CrashPoint;
+use space::Work;
 
 use super::Store;
 use crate::snapshot::{BadSnapshot, SnapshotFile, pack};
@@ -112,7 +113,7 @@ impl Store {
 
         let state_bytes = self.used_bytes()?;
         let usable_bytes =
-            shared.free_bytes().saturating_sub(shared.options.disk_limits.spare_bytes);
+            shared.free_bytes().saturating_sub(shared.options.thresholds.stops_at(Work::Copy));
         if self.expected_snapshot_bytes(state_bytes).unwrap_or(0) >= usable_bytes {
             let full = io::ErrorKind::StorageFull.into();
             return Err(Fault::io("build snapshot", self.directory(), full).into());

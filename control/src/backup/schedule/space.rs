@@ -5,7 +5,7 @@
 use archive::{Destination, Error, ErrorKind, Overview};
 use raft::Node;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
-use space::peers;
+use space::Work;
 
 /// Fails unless a backup like the last one leaves as much as the backups take, up to the size of
 /// the node's states. Snapshots and repairs need that space, and it lets the data grow until an
@@ -25,7 +25,7 @@ pub(super) async fn admit_backup(
 
 /// Fails if writing `bytes` to the destination would take the node's disk near its reserve.
 pub(super) async fn admit(node: &Node, to: &dyn Destination, bytes: u64) -> Result<(), Error> {
-    let needed_bytes = peers::with_margin(node.space.metrics()).reserve_bytes.saturating_add(bytes);
+    let needed_bytes = node.space.stops_at(Work::Background).saturating_add(bytes);
     // The log and the states may have disks of their own.
     let directories = ["", LOG_FOLDER, STATE_FOLDER].map(|name| node.options.data.join(name));
 

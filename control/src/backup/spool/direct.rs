@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use raft::Node;
-use space::peers;
+use space::Work;
 use state::Store;
 
 use super::frames::{Chunk, Encoder};
@@ -50,16 +50,16 @@ impl DirectSpool {
     }
 
     /// Returns why the view must be closed, if it must. Its pages cannot be reused, so the state's
-    /// file grows with every change. That may take half of the space above `floor_bytes`.
-    pub(super) fn reason_to_cancel(&self, node: &Node, floor_bytes: u64) -> Option<&'static str> {
+    /// file grows with every change. That may take half of the space that is left for `work`.
+    pub(super) fn reason_to_cancel(&self, node: &Node, work: Work) -> Option<&'static str> {
         let Some(data_file) = self.store.data_file() else { return Some("the replica was closed") };
         if Some(data_file) != self.data_file {
-            let is_low = peers::with_margin(node.space.metrics()).is_short();
+            let is_low = !node.space.allows(Work::Background);
             return is_low.then_some("it holds a replaced data file, whose space the disk needs");
         }
 
         let grown_bytes = file_bytes(node, &self.store).saturating_sub(self.initial_file_bytes);
-        let left_bytes = node.space.metrics().free_bytes.saturating_sub(floor_bytes);
+        let left_bytes = node.space.spare_bytes(work).unwrap_or(0);
         (grown_bytes > left_bytes).then_some("the changes since its start fill the disk")
     }
 }

@@ -242,8 +242,7 @@ impl Encoder for SnapshotEncoder {
 }
 
 fn require_space(node: &Node, bytes: u64) -> Result<(), &'static str> {
-    let disk = node.space.metrics();
-    if disk.free_bytes.saturating_sub(bytes) < disk.reserve_bytes {
+    if !node.space.fits(space::Work::Write, bytes) {
         return Err("the disk has no space to sort the keys; free some, or use `rdbctl backup`");
     }
     Ok(())

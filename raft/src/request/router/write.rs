@@ -25,7 +25,7 @@ use api::{
     Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId, ShardId,
     Unavailable, Verdict,
 };
-use space::ids::{IdAccount, kept_value_bytes};
+use space::{IdBudget, NewId};
 
 use super::execute::{Destination, Executed, Proposal};
 use super::{Router, Target};
@@ -113,7 +113,7 @@ impl Router {
         if let Err(RequestError::Unavailable(cause)) = &result
             && cause.is_out_of_space()
             && attempts.class == RequestClass::Client
-            && self.id_space.admit_probe()
+            && self.id_space.admit_probe(nodes(cluster))
         {
             submission.admission = Admission::MayBeRetry;
             submission.rejection = Some(cause.clone());
@@ -125,12 +125,8 @@ impl Router {
                 let Submission { action, target, .. } = submission;
                 let target = target.expect("an attempt was routed");
                 if action.is_deduplicated() && !executed.replay {
-                    let account = IdAccount::new(attempts.tenant, target.id, action.grows_state());
-                    self.id_space.charge(account, attempts.class, &executed.outcome);
-                    if self.deletes_on_low_disk(&action) {
-                        let bytes = kept_value_bytes(&executed.outcome);
-                        self.deleted_values.charge(attempts.class, bytes);
-                    }
+                    let id = new_id(cluster, attempts, target, &action);
+                    self.id_space.charge(&id, &executed.outcome);
                 }
                 Ok((executed, target))
             }
@@ -144,22 +140,12 @@ impl Router {
         }
     }
 
-    fn deletes_on_low_disk(&self, action: &Action) -> bool {
-        let is_delete = action.operation().is_some_and(|operation| !operation.grows_state());
-        is_delete && self.node.space.metrics().is_short()
-    }
-
-    /// If the shard's group has no space for writes, returns this node's share of what is left
-    /// above the floor.
-    fn share_of_full_disks(&self, cluster: &Cluster, shard: ShardId) -> Option<u64> {
+    /// Returns the space that the shard's group has for ids, if the shard has a group.
+    fn id_budget(&self, cluster: &Cluster, shard: ShardId) -> Option<IdBudget> {
         let meta = cluster.meta().ok()?;
         let gid = meta.owner(shard)?;
         let voters = &meta.topology.groups.get(&gid)?.voters;
-
-        let space = &self.node.space;
-        let is_full = space.spare_for(gid, cluster.me, voters) == 0;
-        let left_bytes = space.bytes_above_floor(gid, cluster.me, std::slice::from_ref(voters));
-        is_full.then(|| left_bytes / cluster.view().nodes.len().max(1) as u64)
+        Some(self.node.space.id_budget(gid, cluster.me, std::slice::from_ref(voters)))
     }
 
     /// Runs a step of maintenance that a read has to wait for. If the collection is being dropped,
@@ -268,32 +254,15 @@ impl<'a> Submission<'a> {
         target: Target<'_>,
         attempts: &Attempts,
     ) -> Result<(), RequestError> {
-        let grows_state = self.action.grows_state();
-        let account = IdAccount::new(attempts.tenant, target.id, grows_state);
+        let id = new_id(cluster, attempts, target, &self.action);
         let shard = || target.shard(self.action.key());
-        let spare_bytes = || {
-            let meta = cluster.meta().ok()?;
-            let gid = meta.owner(shard())?;
-            let voters = &meta.topology.groups.get(&gid)?.voters;
-            let space = &router.node.space;
-            Some(match space.spare_for(gid, cluster.me, voters) {
-                // Ids get half of this. Those of deletes only take the place of their rows.
-                bytes @ 1.. if grows_state => bytes + 2 * space.deleted_bytes(),
-                bytes => bytes,
-            })
-        };
+        let budget = || router.id_budget(cluster, shard()).unwrap_or(IdBudget::UNLIMITED);
 
         let mut admitted = match self.rejection.clone() {
             Some(rejection) => Err(rejection.into()),
-            None => router.id_space.admit(account, || spare_bytes().unwrap_or(u64::MAX)),
+            None => router.id_space.admit(&id, budget),
         };
-        if router.deletes_on_low_disk(&self.action)
-            && let Some(share_bytes) = router.share_of_full_disks(cluster, shard())
-            && !router.deleted_values.admit(attempts.class, share_bytes)
-        {
-            admitted = Err(Unavailable::NoSpaceForRequest.into());
-        }
-        if admitted.is_ok() && grows_state && target.quota_bytes.is_some() {
+        if admitted.is_ok() && target.quota_bytes.is_some() && self.action.grows_state() {
             admitted = Box::pin(router.admit(target, &self.action, attempts.left())).await;
         }
 
@@ -390,4 +359,18 @@ impl<'a> Submission<'a> {
             }
         }
     }
+}
+
+fn new_id<'a>(
+    cluster: &Cluster,
+    attempts: &Attempts,
+    target: Target<'_>,
+    action: &'a Action,
+) -> NewId<'a> {
+    let Attempts { tenant, class, .. } = *attempts;
+    NewId { tenant, class, collection: target.id, action, nodes: nodes(cluster) }
+}
+
+fn nodes(cluster: &Cluster) -> u64 {
+    cluster.view().nodes.len().max(1) as u64
 }

@@ -14,7 +14,7 @@ use super::data::{GROUP, entry, log_to, open};
 use super::fixture::{Fixture, THIS_BOOT, applied};
 use crate::files::step::Steps;
 use crate::format::membership::log_id;
-use crate::store::{DiskLimits, Entry, OpenOptions, Store};
+use crate::store::{Entry, OpenOptions, Store};
 
 pub(super) fn entries(indexes: RangeInclusive<u64>) -> Vec<Entry> {
     indexes.map(entry).collect()
@@ -156,8 +156,8 @@ fn a_shrink_that_cannot_catch_up_is_abandoned_without_a_fault() {
 #[test]
 fn copies_that_run_out_of_space_are_abandoned_without_a_fault() {
     let fixture = Fixture::new();
-    let disk_limits = DiskLimits { reserve_bytes: 0, spare_bytes: u64::MAX };
-    let options = OpenOptions { group: GROUP, disk_limits, ..fixture.options(THIS_BOOT) };
+    let thresholds = ::space::Thresholds { reserve_bytes: 0, floor_bytes: u64::MAX };
+    let options = OpenOptions { group: GROUP, thresholds, ..fixture.options(THIS_BOOT) };
     // A shrink may go below the spare space, so only a disk that is really full stops it.
     let steps = Steps::hooked(|step| match step {
         CrashPoint::ShrinkCopied => Err(Fault::io("copy", "", ErrorKind::StorageFull.into())),
