@@ -12,8 +12,8 @@
 //!   joined. Otherwise a retry could get the lock while a slow first attempt leaves the queue.
 //! * LOCK-4: a request whose client has left withdraws only if no retry has reported its place.
 //!   Both first write under the same request id, so the log lets only one of them run.
-//! * LOCK-5: a request that finds its row in the queue uses up the id of its put, even if the put
-//!   was rejected for space. Otherwise a delayed attempt could join again after the unlock.
+//! * LOCK-5: a request that finds its row in the queue needs no space, but uses up the id of its
+//!   put. Otherwise a delayed attempt could join again after the unlock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use failpoints::InjectedBug;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::{sleep, timeout_at};
 
-use api::action::{LeaseOp, Scope};
+use api::action::{Action, LeaseOp, Scope};
 use api::query::{LockFilter, LockPage, Read, ReadOutput};
 use api::row::{KeyRange, LeaseId, Lifetime, Row};
 use api::service::{
     Ack, Applied, Call, Granted, Holder, Holders, Leader, Leases, LockLease, LockName, LockRequest,
-    LockState, Locks, RequestError, Transacted, Transaction, Watch, WatchRequest,
+    LockState, Locks, RequestError, Transaction, Watch, WatchRequest,
 };
 use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome};
 use api::version::WITHDRAWALS;
@@ -51,6 +51,16 @@ pub(super) struct Queue {
     pub(super) revision: u64,
 }
 
+/// What [`Control::join`] has found.
+struct Joined {
+    /// Whether the contender had no row.
+    was_absent: bool,
+    /// Whether it has written one.
+    wrote_row: bool,
+    revision: u64,
+    replay: bool,
+}
+
 /// Which rows under a lock's prefix are its contenders.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Depth {
@@ -65,13 +75,16 @@ impl Locks for Control {
         let collection = request.lock.collection.clone();
         let steps = Steps::new(call);
         let is_new = matches!(request.lease, LockLease::New(_));
-        let lease = match request.lease.clone() {
+        let (lease, is_queued) = match request.lease.clone() {
             LockLease::New(grant) => {
-                self.grant_lease(steps.write_step("grant"), collection, grant).await?
+                (self.grant_lease(steps.write_step("grant"), collection, grant).await?, false)
             }
             // This renewal does not wait for others, because the lock would wait with it.
             LockLease::Existing(id) => {
-                self.change_lease(steps.read(), &collection, LeaseOp::Renew(id)).await?
+                let renewal = self.change_lease(steps.read(), &collection, LeaseOp::Renew(id));
+                let lookup = Box::pin(self.is_queued(&steps, &request.lock, id));
+                let (renewed, is_queued) = futures::join!(renewal, lookup);
+                (renewed?, is_queued?)
             }
         };
         // After the first write, only a failure that leaves nothing behind is "not applied".
@@ -80,11 +93,13 @@ impl Locks for Control {
             _ if error.applied() == Applied::Unknown => error,
             _ => steps.unknown(),
         };
-        let joined = match self.join(steps.write_step("join"), &request, lease.id).await {
-            Ok(joined) => joined,
-            Err(error) if is_new => return Err(unknown(error)),
-            Err(error) => Box::pin(self.keep_place(&steps, &request.lock, lease.id, error)).await?,
-        };
+        let joined = self.join(steps.write_step("join"), &request, lease.id, is_queued).await;
+        let mut joined = joined.map_err(|error| if is_new { unknown(error) } else { error })?;
+        // The row was deleted after the lookup.
+        if joined.was_absent && !joined.wrote_row {
+            let rejoin = self.join(steps.write_step("rejoin"), &request, lease.id, false);
+            joined = Box::pin(rejoin).await?;
+        }
 
         // A client that leaves never learns of a new lease, so it could not release the lock.
         let may_be_retried = steps.call.request_id.is_some();
@@ -97,7 +112,7 @@ impl Locks for Control {
         if may_be_retried && joined.replay {
             let kept = self.delete_version(&steps, &request.lock, key, NO_ROW).await;
             if !kept.map_err(unknown)? {
-                let rejoin = self.join(steps.write_step("rejoin"), &request, lease.id);
+                let rejoin = self.join(steps.write_step("rejoin"), &request, lease.id, false);
                 Box::pin(rejoin).await.map_err(unknown)?;
             }
             return acquire.await.map_err(unknown);
@@ -163,19 +178,31 @@ impl Locks for Control {
 }
 
 impl Control {
-    /// Writes the contender's row unless it exists. The transaction succeeds if it wrote the row.
+    async fn is_queued(
+        &self,
+        steps: &Steps,
+        lock: &LockName,
+        lease: LeaseId,
+    ) -> Result<bool, RequestError> {
+        let read = Read::Rows(RangeRead { keys_only: true, ..RangeRead::key(lock.key(lease)) });
+        let found = self.read_ordered(steps.read(), &lock.collection, read).await?;
+        Ok(matches!(found, Some((ReadOutput::Rows { rows, .. }, _)) if !rows.is_empty()))
+    }
+
+    /// Writes the contender's row unless it exists. If it `is_queued`, this only checks that.
     async fn join(
         &self,
         call: Call,
         request: &LockRequest,
         lease: LeaseId,
-    ) -> Result<Transacted, RequestError> {
+        is_queued: bool,
+    ) -> Result<Joined, RequestError> {
         let key = request.lock.key(lease);
         let value = request.value.clone();
         let range = KeyRange::key(key.clone());
         let relation = Relation::Equal;
         let operation = Operation::Put { key, value, condition: Condition::Always };
-        let txn = Txn {
+        let mut txn = Txn {
             compare: vec![Compare { range, relation, operand: Operand::Created(0) }],
             then: vec![TxnOp::Write {
                 keep: Keep::NOTHING,
@@ -186,36 +213,23 @@ impl Control {
             otherwise: Vec::new(),
         };
 
-        let txn = valid(&request.lock, txn);
-        transaction::run(&self.router, call, &txn).await
-    }
-
-    /// Lets a contender that is already queued go on although there was no space to join, because
-    /// it needs no new row. In all other cases, returns the `error` of [`Self::join`].
-    async fn keep_place(
-        &self,
-        steps: &Steps,
-        lock: &LockName,
-        lease: LeaseId,
-        error: RequestError,
-    ) -> Result<Transacted, RequestError> {
-        match &error {
-            RequestError::Unavailable(cause) if cause.is_out_of_space() => {}
-            // An earlier attempt may have used the id for the write below.
-            RequestError::QuotaExceeded { .. } | RequestError::IdReused => {}
-            _ => return Err(error),
+        // Without its put, the transaction is admitted on a full disk and beyond a quota (LOCK-5).
+        let name = &request.lock.collection;
+        let fingerprint = Action::Txn(txn.clone()).fingerprint(name);
+        if is_queued {
+            txn.then.clear();
         }
 
-        let key = lock.key(lease);
-        let read = Read::Rows(RangeRead { keys_only: true, ..RangeRead::key(key.clone()) });
-        let found = self.read_ordered(steps.read(), &lock.collection, read).await?;
-        if !matches!(found, Some((ReadOutput::Rows { rows, .. }, _)) if !rows.is_empty()) {
-            return Err(error);
-        }
-
-        // This changes no row and is admitted as a delete, but takes the id of the join (LOCK-5).
-        let txn = valid(lock, delete_if_version(key, NO_ROW));
-        transaction::run(&self.router, steps.write_step("join"), &txn).await
+        let (executed, _) =
+            self.router.submit_as(call, name, fingerprint, Action::Txn(txn)).await?;
+        let outcome = TxnOutcome::decode(&executed.outcome);
+        let outcome = outcome.map_err(|_| RequestError::from_outcome(&executed.outcome))?;
+        Ok(Joined {
+            was_absent: outcome.succeeded(),
+            wrote_row: outcome.changed,
+            revision: outcome.revision,
+            replay: executed.replay,
+        })
     }
 
     /// Deletes the contender's row if it has this version. Only the first such call of all attempts
@@ -241,7 +255,7 @@ impl Control {
         steps: &Steps,
         request: &LockRequest,
         lease: Granted,
-        joined: &Transacted,
+        joined: &Joined,
     ) -> Result<LockState, RequestError> {
         let lock = &request.lock;
         let key = request.lock.key(lease.id);
@@ -289,7 +303,7 @@ impl Control {
 
         let left = match request.lease {
             LockLease::New(_) => self.leave_with_lease(steps, lock, lease.id).await,
-            LockLease::Existing(_) if joined.succeeded => {
+            LockLease::Existing(_) if joined.wrote_row => {
                 self.unlock(steps.write_step("leave"), lock.clone(), lease.id).await
             }
             LockLease::Existing(_) => return Err(RequestError::Locked),

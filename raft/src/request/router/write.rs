@@ -62,6 +62,7 @@ enum Admission {
 struct Submission<'a> {
     name: &'a str,
     action: Action,
+    fingerprint: Fingerprint,
     creation: Creation,
     admission: Admission,
     /// The request's other id, which each shard that is probed must look up.
@@ -77,10 +78,22 @@ struct Submission<'a> {
 impl Router {
     /// Runs a command on the collection `name` until it has an outcome or fails. Also returns the
     /// incarnation of the collection that the last attempt went to.
-    pub async fn submit<'n>(
+    pub fn submit<'n>(
         &self,
         call: Call,
         name: &'n str,
+        action: Action,
+    ) -> impl Future<Output = Result<(Executed, Target<'n>), RequestError>> {
+        self.submit_as(call, name, action.fingerprint(name), action)
+    }
+
+    /// Like [`Self::submit`], but the action takes the place of the one with this `fingerprint`.
+    /// Under one request id, whichever of them comes later gets the outcome of the first.
+    pub async fn submit_as<'n>(
+        &self,
+        call: Call,
+        name: &'n str,
+        fingerprint: Fingerprint,
         action: Action,
     ) -> Result<(Executed, Target<'n>), RequestError> {
         let admission = match call.request_id {
@@ -97,6 +110,7 @@ impl Router {
         let mut submission = Submission {
             name,
             action,
+            fingerprint,
             creation: match admission {
                 Admission::MayBeRetry => Creation::MayBeDropped,
                 _ => Creation::Unprobed,
@@ -157,9 +171,11 @@ impl Router {
         step: Maintenance,
         read: &Attempts,
     ) -> Result<(), RequestError> {
+        let action = Action::Maintain(step);
         let mut submission = Submission {
             name: target.name,
-            action: Action::Maintain(step),
+            fingerprint: action.fingerprint(target.name),
+            action,
             creation: Creation::Unprobed,
             admission: Admission::Granted,
             alias: None,
@@ -181,7 +197,7 @@ impl Router {
 
 impl Proposal for Submission<'_> {
     fn fingerprint(&self) -> Fingerprint {
-        self.action.fingerprint(self.name)
+        self.fingerprint
     }
 
     async fn route(

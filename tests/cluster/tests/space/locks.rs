@@ -22,23 +22,23 @@ async fn post(client: &Client, path: &str, idempotency_key: &str) -> Response {
     .await
 }
 
-struct Contender<'c> {
+pub(super) struct Contender<'c> {
     client: &'c Client,
     lease: String,
 }
 
 impl<'c> Contender<'c> {
-    async fn new(client: &'c Client, name: &str) -> Self {
+    pub(super) async fn new(client: &'c Client, name: &str) -> Self {
         let granted = post(client, "/v1/leases/jobs?ttl_ms=600000", name).await;
         Self { client, lease: granted.json()["lease"].as_str().unwrap().to_owned() }
     }
 
-    async fn lock(&self, idempotency_key: &str) -> u16 {
+    pub(super) async fn lock(&self, idempotency_key: &str) -> u16 {
         let path = format!("{LOCK}?lease={}&wait=true", self.lease);
         post(self.client, &path, idempotency_key).await.status
     }
 
-    async fn unlock(&self) {
+    pub(super) async fn unlock(&self) {
         let path = format!("{LOCK}?lease={}", self.lease);
         let response = self.client.request("DELETE", &path, "").await.unwrap();
         assert!(response.status < 300, "{response:?}");
@@ -65,7 +65,7 @@ async fn check_handover(client: &Client, use_up_space: impl Future, add_space: i
 
     // A delayed copy of that request must not queue the waiter again (LOCK-5).
     waiter.unlock().await;
-    assert_ne!(waiter.lock("take-over").await, 200);
+    assert_eq!(waiter.lock("take-over").await, 202);
     assert_eq!(newcomer.lock("arrive").await, 200);
 }
 
@@ -83,6 +83,27 @@ async fn a_waiter_gets_its_lock_on_a_full_disk() {
     };
 
     check_handover(&node.client, fill_disk, free_disk).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_keeps_its_place_below_the_floor() {
+    let cluster = Cluster::start_with(options()).await;
+    let node = cluster.node(0);
+    let holder = Contender::new(&node.client, "holder").await;
+    let waiter = Contender::new(&node.client, "waiter").await;
+    assert_eq!(holder.lock("hold").await, 200);
+    assert_eq!(waiter.lock("queue").await, 202);
+
+    node.kill();
+    let below_floor = [NO_SPACE[0], NO_SPACE[1], "RDB_STORAGE_DISK_FLOOR=999999GiB"];
+    node.start_through(&below_floor.map(str::to_owned));
+    assert_eq!(waiter.lock("wait").await, 202);
+    assert_eq!(holder.lock("still-hold").await, 200);
+
+    node.kill();
+    node.start_ready(WAIT_MAX).await;
+    holder.unlock().await;
+    assert_eq!(waiter.lock("take-over").await, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
