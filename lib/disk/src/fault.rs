@@ -3,7 +3,7 @@
 //! A [`Fault`] means that storage failed or an invariant is broken. The process must then stop or
 //! restart: after a failed sync, the content of the disk is unknown.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use heed::MdbError;
@@ -140,9 +140,9 @@ impl Fault {
         self.kind == Kind::Mismatch
     }
 
-    /// Whether the disk is full.
+    /// Whether the disk is full, or a quota of its file system is used up.
     pub fn is_disk_full(&self) -> bool {
-        matches!(&self.cause, Cause::Io(error) if error.kind() == io::ErrorKind::StorageFull)
+        matches!(&self.cause, Cause::Io(error) if means_full(error))
     }
 
     /// Whether the disk or the environment's map is full.
@@ -166,8 +166,16 @@ impl Fault {
     }
 }
 
-fn is_full(path: &Path) -> bool {
-    crate::machine::space(path).is_ok_and(|space| space.free_bytes < FULL_BELOW_BYTES)
+/// Whether a write to a new file in `directory` finds no space. Only that shows every quota.
+fn is_full(directory: &Path) -> bool {
+    let mut bytes = io::repeat(1).take(FULL_BELOW_BYTES);
+    let probe =
+        tempfile::tempfile_in(directory).and_then(|mut file| io::copy(&mut bytes, &mut file));
+    probe.is_err_and(|error| means_full(&error))
+}
+
+fn means_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 impl From<Fault> for io::Error {
@@ -197,6 +205,18 @@ impl<T> OrFault<T> for Result<T, heed::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quota_is_a_full_disk_but_an_io_error_on_a_disk_with_space_is_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let fault = |code| {
+            Fault::lmdb("commit", directory.path(), io::Error::from_raw_os_error(code).into())
+        };
+
+        assert!(fault(nix::libc::EDQUOT).is_disk_full());
+        assert!(!fault(EIO).is_disk_full());
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
 
     #[test]
     fn a_fault_keeps_its_meaning_when_an_io_error_carries_it() {
