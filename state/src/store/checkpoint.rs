@@ -221,9 +221,11 @@ impl Shared {
     }
 
     fn write_layer(&self, environment: &Environment, checkpoint: &Checkpoint) -> Result<(), Fault> {
+        // The reader slot of a killed `rdb inspect` would keep all pages freed since from reuse.
+        let path = self.folder.path();
+        environment.heed().clear_stale_readers().or_fault("clear readers", path)?;
         self.release_freed_pages()?;
 
-        let path = self.folder.path();
         let advance = || self.checkpointer.work.advance();
         let mut txn = RwTxn::direct(environment)?.with_memtable(self.gate.memtable()?);
         txn.write_layer(&checkpoint.layer, &advance).or_fault("write checkpoint", path)?;

@@ -49,8 +49,6 @@ impl Store {
         shared.health.check()?;
         let (environment, tables) = shared.gate.tables()?;
         let path = self.directory();
-        // The reader slot of a killed `rdb inspect` process must not pin pages forever.
-        let _cleared = environment.heed().clear_stale_readers().or_fault("clear readers", path)?;
         environment.read_ahead()?;
         let admitted_file_bytes = environment.usage()?.file_bytes;
 
