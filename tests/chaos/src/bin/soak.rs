@@ -22,8 +22,8 @@ const COUNTED: [&str; 7] =
 /// The programs that each round runs.
 const PROGRAMS: [&str; 4] = ["sim", "chaos", "crashes", "overload"];
 
-/// The test that fills real file systems with random rows, as arguments of xtask.
-const RANDOM_DISKS: &[&str] = &["test", "--profile", "namespaces", "random_rows_fill_the_disks"];
+/// The tests that fill real file systems with random rows, as arguments of xtask.
+const RANDOM_DISKS: &[&str] = &["test", "--profile", "namespaces", "random_rows_"];
 
 /// The tests that damage loop devices and cut their power, as arguments of xtask.
 const DEVICES: &[&str] = &["test", "--profile", "devices"];

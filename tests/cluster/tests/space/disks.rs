@@ -2,6 +2,7 @@
 
 mod background;
 mod damaged_log;
+mod generated;
 mod random_rows;
 
 use std::fs;
@@ -17,6 +18,7 @@ use super::{WAIT_MAX, fill, random_value, write_eventually, written};
 
 const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 160 * MIB;
+const FLOOR_BYTES: u64 = 8 * MIB;
 
 fn small_reserve() -> Options {
     let options = Options::default().set("limits.request_timeout", "10s");
@@ -175,7 +177,7 @@ async fn deletes_whose_ids_keep_their_values_stop_before_the_floor() {
         }
     }
     cluster.shell("rdbctl del --prefix rows 100").ok();
-    assert!(node.is_running() && disk.free_bytes() > 8 * MIB, "{}", node.log());
+    assert!(node.is_running() && disk.free_bytes() > FLOOR_BYTES, "{}", node.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -245,6 +247,15 @@ async fn a_node_whose_write_finds_no_byte_left_restarts_and_waits_for_space() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fullest_follower_waits_at_its_floor_and_replaces_its_state_once_a_copy_fits() {
+    follower_returns_from_its_floor("rdbctl del --prefix rows '' --yes").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_at_its_floor_comes_back_once_its_collection_was_dropped() {
+    follower_returns_from_its_floor("rdbctl collections drop rows --yes").await;
+}
+
+async fn follower_returns_from_its_floor(remedy: &str) {
     let cluster = Cluster::start_with(small_reserve().nodes(3).groups(1)).await;
     let node = cluster.beside(cluster.leader(1).await);
     let client = &cluster.beside(node).client;
@@ -259,7 +270,7 @@ async fn the_fullest_follower_waits_at_its_floor_and_replaces_its_state_once_a_c
     .await;
     assert!(node.is_running() && disk.free_bytes() > 2 * MIB, "{}", disk.free_bytes());
 
-    cluster.shell("rdbctl del --prefix rows '' --yes").ok();
+    cluster.shell(remedy).ok();
     client.ok(&Command::put_key("rows", "k", "after")).await;
     cluster.wait_caught_up(2 * WAIT_MAX).await;
     node.wait_ready(WAIT_MAX).await;

@@ -1,10 +1,11 @@
-//! Tests that state files which are mostly free shrink while the cluster serves.
+//! Tests that the free pages of state files are reused, or returned while the cluster serves.
 
 use std::cell::Cell;
 use std::fs;
+use std::process::Stdio;
 
 use tests::deadline::until;
-use tests::{Cluster, Command, Node};
+use tests::{Cluster, Command, Node, binary};
 
 use super::{WAIT_MAX, long_values, write_eventually};
 
@@ -59,4 +60,42 @@ async fn state_files_shrink_in_turn_and_keep_concurrent_writes() {
         );
         assert_eq!(node.client.page("/v1/kv/kept/3").await.unwrap().text(), value);
     }
+}
+
+/// Whether the process has one of LMDB's reader slots, which take a cache line each.
+#[expect(clippy::host_endian_bytes, reason = "the lock file is shared memory")]
+fn has_reader_slot(node: &Node, pid: u32) -> bool {
+    let table = fs::read(node.state(1).join("lock.mdb")).unwrap();
+    table.chunks_exact(64).any(|slot| slot[8..12] == pid.to_ne_bytes())
+}
+
+/// Kills `rdb inspect` while it reads the state, and returns its pid if that has left a slot.
+fn kill_inspector(node: &Node) -> Option<u32> {
+    let mut command = binary::command();
+    command.arg("inspect").arg(&node.data).args(["verify", "--group", "1"]);
+    let mut inspector = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let pid = inspector.id();
+    while !has_reader_slot(node, pid) && inspector.try_wait().unwrap().is_none() {}
+
+    inspector.kill().unwrap();
+    inspector.wait().unwrap();
+    has_reader_slot(node, pid).then_some(pid)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_inspector_does_not_pin_the_pages_of_a_state_that_is_never_copied() {
+    let cluster = Cluster::start_with(long_values("512MiB").nodes(1)).await;
+    let node = cluster.node(0);
+    let value = "v".repeat(1_000_000);
+    for n in 0..20 {
+        write_eventually(&node.client, &Command::put_key("rows", &n.to_string(), &value)).await;
+    }
+    let leave_slot = async || kill_inspector(node).ok_or("it has finished".to_owned());
+    let pid = until("a dead reader", WAIT_MAX, leave_slot).await;
+
+    until("a free slot", WAIT_MAX, async || {
+        write_eventually(&node.client, &Command::put_key("rows", "k", "v")).await;
+        if has_reader_slot(node, pid) { Err("it is taken".to_owned()) } else { Ok(()) }
+    })
+    .await;
 }

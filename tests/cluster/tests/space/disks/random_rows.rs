@@ -67,19 +67,19 @@ async fn two_groups_end_their_largest_leases_on_one_full_disk() {
     assert_no_restart(&cluster);
 }
 
-fn assert_no_restart(cluster: &Cluster) {
+pub(super) fn assert_no_restart(cluster: &Cluster) {
     for node in &cluster.nodes {
         assert!(node.is_running() && !node.log().contains("restarting"), "{}", node.log());
     }
 }
 
-async fn grant(client: &Client, collection: &str) -> String {
+pub(super) async fn grant(client: &Client, collection: &str) -> String {
     let path = format!("/v1/leases/{collection}?ttl_ms=3600000");
     let granted: Value = client.request("POST", &path, "").await.unwrap().json();
     granted["lease"].as_str().unwrap().to_owned()
 }
 
-async fn revoke(client: &Client, collection: &str, lease: &str) {
+pub(super) async fn revoke(client: &Client, collection: &str, lease: &str) {
     let path = format!("/v1/leases/{collection}/{lease}");
     until("the end of the lease", WAIT_MAX, async || {
         let response = client.request("DELETE", &path, "").await.map_err(|none| none.why)?;
