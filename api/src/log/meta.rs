@@ -315,10 +315,10 @@ mod tests {
     use crate::id::{RequestId, ShardId};
 
     #[test]
-    fn every_meta_command_decodes_to_itself() {
+    fn every_meta_command_has_its_known_bytes_and_decodes_to_itself() {
         let member = Member {
-            name: "rdb_replica_0".to_owned(),
-            peer: "localhost:7420".to_owned(),
+            name: "n".to_owned(),
+            peer: "h:1".to_owned(),
             incarnation: Incarnation([4; 16]),
         };
         let operations = [
@@ -334,7 +334,17 @@ mod tests {
             MetaOperation::AckSwept { collection: CollectionId(1), group: GroupId(2) },
             MetaOperation::IndexValues { collection: CollectionId(1) },
         ];
-        for operation in operations {
+        let member = [b"\0\0\0\0\0\0\0\x01\0\0\0\x01n\0\0\0\x03h:1", &[4; 16][..]].concat();
+        let bootstrap = [&[1; 17][..], b"\x04\0\0\0\0\x02\0\0\0\x01", &member].concat();
+        let known: [&[u8]; 6] = [
+            &bootstrap,
+            b"\x02\0\0\0\x01c",
+            b"\x03\0\0\0\x01c",
+            b"\x04\0\0\0\x01\0\0\0\x02",
+            b"\x05\0\0\0\x01\0\0\0\x02",
+            b"\x06\0\0\0\x01",
+        ];
+        for (operation, bytes) in operations.into_iter().zip(known) {
             let header = Header {
                 id: RequestId([2; 16]),
                 class: RequestClass::Internal,
@@ -345,6 +355,7 @@ mod tests {
             };
             let command = MetaCommand { header, operation, actor: None, wall_ms: Some(4) };
             let encoded = command.encode();
+            assert_eq!(&encoded[Header::ENCODED_BYTES..encoded.len() - 9], bytes);
             let grows = matches!(
                 command.operation,
                 MetaOperation::CreateCollection { .. } | MetaOperation::IndexValues { .. }

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_decode_to_themselves() {
+    fn results_have_their_known_bytes_and_decode_to_themselves() {
         let executed = |value, replay| CommandResult::Executed {
             outcome: Outcome { verdict: Verdict::Mismatch, number: 3, value },
             replay,
@@ -301,10 +301,21 @@ mod tests {
             CommandResult::Rejected(ApplyError::NotOwner { epoch: Epoch(4) }),
             CommandResult::Rejected(ApplyError::Dropping),
             CommandResult::Rejected(ApplyError::IdReused),
+            CommandResult::Rejected(ApplyError::Overloaded),
             CommandResult::Rejected(ApplyError::NoSpace),
             CommandResult::Rejected(ApplyError::Stale { group_time_ms: 1 }),
             CommandResult::Rejected(ApplyError::FromFuture { group_time_ms: 2 }),
         ]);
+        let known: [&[u8]; 7] = [
+            b"\0\x03\0\0\0\0\0\0\0\x03\0",
+            b"\x01\x03\0\0\0\0\0\0\0\x03\x01\0\0\0\x01v",
+            b"\x01\x03\0\0\0\0\0\0\0\x03\x02",
+            b"\x02\0\0\0\0\0\0\0\x04",
+            b"\x03\x04\x07\x08",
+            b"\x05\0\0\0\0\0\0\0\x01",
+            b"\x06\0\0\0\0\0\0\0\x02",
+        ];
+        assert_eq!(results.encode(), known.concat());
         assert_eq!(CommandResults::decode(results.encode()), Ok(results));
     }
 
