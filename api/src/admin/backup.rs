@@ -184,14 +184,17 @@ pub fn shard_time_ms(part: &Part) -> u64 {
 
 /// Whether a backup of format 1 can hold this part.
 pub fn fits_format_1(part: &Part) -> bool {
+    use Verdict::{Already, Conflict, Done, Mismatch, NotFound, TooLarge};
+
     let is_plain = |row: &MovedRow| {
         let is_short_user_key = row.place().is_some_and(|(_, collection, key)| {
             collection.kind() == Some(RowKind::User) && key.len() <= KEY_BYTES_MAX_V3
         });
         is_short_user_key && row.attributes == Attributes::default()
     };
-    // The verdicts after this one came with cluster version 4.
-    let is_known = |verdict: Verdict| verdict.tag() <= Verdict::TooLarge.tag();
+    // The other verdicts came with cluster version 4.
+    let is_known =
+        |verdict| matches!(verdict, Done | Already | NotFound | Mismatch | Conflict | TooLarge);
     part.rows.iter().all(is_plain)
         && part.requests.iter().all(|(_, outcome)| is_known(outcome.verdict))
 }

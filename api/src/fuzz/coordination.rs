@@ -202,12 +202,10 @@ fn the_entries_from_cluster_version_four_on_never_change() {
 #[test]
 fn the_outcomes_of_cluster_version_four_never_change() {
     use Verdict::{Compacted, FutureRevision, LeaseFull, NoSuchLease, NotANumber, Overflow};
+    let tag = |verdict: Verdict| verdict.to_bytes()[0];
     let verdicts = [NoSuchLease, LeaseFull, Compacted, FutureRevision, NotANumber, Overflow];
-    assert_eq!(verdicts.map(Verdict::tag), [6, 7, 8, 9, 10, 11]);
-    assert_eq!(
-        [Verdict::NoSuchKey, Verdict::Loading, Verdict::KeyTaken].map(Verdict::tag),
-        [12, 13, 14]
-    );
+    assert_eq!(verdicts.map(tag), [6, 7, 8, 9, 10, 11]);
+    assert_eq!([Verdict::NoSuchKey, Verdict::Loading, Verdict::KeyTaken].map(tag), [12, 13, 14]);
     let ran = TxnOutcome { revision: 4, changed: true, branches: vec![true, false] };
     let outcome = Outcome::from(ran.clone());
     assert_eq!(TxnOutcome::decode(&outcome), Ok(ran));

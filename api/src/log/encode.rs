@@ -7,7 +7,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Malformed, Reader, put_bytes, put_counted};
-use crate::{CollectionId, ShardId, ShardSet};
+use crate::{ClusterId, CollectionId, Epoch, GroupId, Incarnation, NodeId, ShardId, ShardSet};
 
 /// A type with a binary encoding.
 pub trait Encode: Sized {
@@ -53,7 +53,7 @@ macro_rules! encode_struct {
 #[macro_export]
 macro_rules! encode_enum {
     ($name:ty {
-        $($tag:literal => $variant:ident $(($($item:ident),*))? $({$($field:ident),*})?),* $(,)?
+        $($tag:tt => $variant:ident $(($($item:ident),*))? $({$($field:ident),*})?),* $(,)?
     }) => {
         impl $crate::encode::Encode for $name {
             fn put(&self, to: &mut ::bytes::BytesMut) {
@@ -98,6 +98,7 @@ macro_rules! encode_with {
 
 encode_with! {
     bool: |flag, to| to.put_u8(u8::from(*flag)), |reader| reader.flag("flag");
+    u16: |number, to| to.put_u16(*number), |reader| reader.u16("number");
     u32: |number, to| to.put_u32(*number), |reader| reader.u32("number");
     u64: |number, to| to.put_u64(*number), |reader| reader.u64("number");
     i64: |number, to| to.put_i64(*number), |reader| reader.u64("number").map(u64::cast_signed);
@@ -106,6 +107,11 @@ encode_with! {
     ShardId: |id, to| to.put_u16(id.0), |reader| reader.u16("shard").map(Self);
     ShardSet: |shards, to| shards.encode(to), |reader| Self::decode(reader);
     CollectionId: |id, to| to.put_u32(id.0), |reader| reader.u32("collection").map(Self);
+    GroupId: |id, to| to.put_u32(id.0), |reader| reader.u32("group").map(Self);
+    NodeId: |id, to| to.put_u64(id.0), |reader| reader.u64("node id").map(Self);
+    Epoch: |epoch, to| to.put_u64(epoch.0), |reader| reader.u64("epoch").map(Self);
+    ClusterId: |id, to| to.put_slice(&id.0), |reader| reader.array("cluster id").map(Self);
+    Incarnation: |id, to| to.put_slice(&id.0), |reader| reader.array("incarnation").map(Self);
 }
 
 impl<T: Encode> Encode for Option<T> {

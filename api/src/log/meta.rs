@@ -13,11 +13,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::auth::{self, audit::Actor};
 use crate::backup::Restore;
 use crate::codec::{Malformed, Reader, put_bytes};
-use crate::collection;
 use crate::command::Header;
+use crate::encode::Encode;
 use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
 use crate::reshard::Reshard;
 use crate::topology::{self, TopologyChange};
+use crate::{collection, encode_enum, encode_struct};
 
 pub use result::{
     AuthResult, BeginDrop, CollectionResult, CreateCollection, MetaRequest, ReshardResult,
@@ -112,17 +113,43 @@ pub enum MetaOperation {
     Collection(collection::CatalogChange),
 }
 
-const OPERATION_BOOTSTRAP: u8 = 1;
+/// The tags that [`MetaCommand::grows_state`] looks for.
 const OPERATION_CREATE_COLLECTION: u8 = 2;
-const OPERATION_BEGIN_DROP: u8 = 3;
-const OPERATION_ACK_FENCE: u8 = 4;
-const OPERATION_ACK_SWEPT: u8 = 5;
 const OPERATION_INDEX_VALUES: u8 = 6;
-const OPERATION_CHANGE: u8 = 7;
-const OPERATION_RESHARD: u8 = 8;
-const OPERATION_AUTH: u8 = 9;
-const OPERATION_RESTORE: u8 = 10;
 const OPERATION_COLLECTION: u8 = 11;
+
+encode_enum!(MetaOperation {
+    1 => Bootstrap { cluster, shards, groups, members },
+    OPERATION_CREATE_COLLECTION => CreateCollection { name },
+    3 => BeginDrop { name },
+    4 => AckFence { collection, group },
+    5 => AckSwept { collection, group },
+    OPERATION_INDEX_VALUES => IndexValues { collection },
+    7 => Change(change),
+    8 => Reshard(reshard),
+    9 => Auth(change),
+    10 => Restore(step),
+    OPERATION_COLLECTION => Collection(change),
+});
+
+encode_struct!(Member { name, peer, incarnation });
+
+/// Implements [`Encode`] for types that are stored as a byte string of JSON.
+macro_rules! encode_as_json {
+    ($($type:ty),*) => {$(
+        impl Encode for $type {
+            fn put(&self, to: &mut BytesMut) {
+                put_bytes(to, &topology::encode(self));
+            }
+
+            fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+                topology::decode(&reader.bytes(stringify!($type))?)
+            }
+        }
+    )*};
+}
+
+encode_as_json!(TopologyChange, Reshard, auth::Change, Restore, collection::CatalogChange, Actor);
 
 /// Precedes [`MetaCommand::wall_ms`]. The length of an actor never starts with this byte.
 const WALL_TIME: u8 = 0xff;
@@ -137,12 +164,12 @@ impl MetaCommand {
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
         self.header.encode(&mut buf);
-        self.operation.encode(&mut buf);
+        self.operation.put(&mut buf);
         if let Some(wall_ms) = self.wall_ms {
             buf.put_u8(WALL_TIME);
             buf.put_u64(wall_ms);
         }
-        self.actor.iter().for_each(|actor| put_bytes(&mut buf, &topology::encode(actor)));
+        self.actor.iter().for_each(|actor| actor.put(&mut buf));
         buf.freeze()
     }
 
@@ -150,14 +177,13 @@ impl MetaCommand {
     pub fn decode(encoded: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(encoded);
         let header = Header::decode(&mut reader)?;
-        let operation = MetaOperation::decode(&mut reader)?;
+        let operation = MetaOperation::take(&mut reader)?;
         let mut wall_ms = None;
         if reader.peek() == Some(WALL_TIME) {
             reader.u8("wall time")?;
             wall_ms = Some(reader.u64("wall time")?);
         }
-        let actor = (!reader.is_empty()).then(|| topology::decode(&reader.bytes("actor")?));
-        let actor = actor.transpose()?;
+        let actor = (!reader.is_empty()).then(|| Actor::take(&mut reader)).transpose()?;
         reader.end()?;
         Ok(Self { header, operation, actor, wall_ms })
     }
@@ -180,132 +206,13 @@ impl MetaCommand {
 impl MetaOperation {
     /// Hashes the operation, to distinguish a retry from a reused request id.
     pub fn fingerprint(&self) -> Fingerprint {
-        let mut buf = BytesMut::new();
         let mut operation = self.clone();
         // The proposer chooses the voters, and may choose different ones for a retry.
         if let Self::Reshard(Reshard::AddGroup(group)) = &mut operation {
             group.voters.clear();
         }
-        operation.encode(&mut buf);
-        Fingerprint(xxh3_64(&buf))
+        Fingerprint(xxh3_64(&operation.to_bytes()))
     }
-
-    fn encode(&self, buf: &mut BytesMut) {
-        match self {
-            Self::Bootstrap { cluster, shards, groups, members } => {
-                buf.put_u8(OPERATION_BOOTSTRAP);
-                buf.put_slice(&cluster.0);
-                buf.put_u16(*shards);
-                buf.put_u32(*groups);
-                encode_members(members, buf);
-            }
-            Self::CreateCollection { name } => {
-                buf.put_u8(OPERATION_CREATE_COLLECTION);
-                put_bytes(buf, name.as_bytes());
-            }
-            Self::BeginDrop { name } => {
-                buf.put_u8(OPERATION_BEGIN_DROP);
-                put_bytes(buf, name.as_bytes());
-            }
-            Self::AckFence { collection, group } => {
-                buf.put_u8(OPERATION_ACK_FENCE);
-                buf.put_u32(collection.0);
-                buf.put_u32(group.0);
-            }
-            Self::AckSwept { collection, group } => {
-                buf.put_u8(OPERATION_ACK_SWEPT);
-                buf.put_u32(collection.0);
-                buf.put_u32(group.0);
-            }
-            Self::Change(change) => {
-                buf.put_u8(OPERATION_CHANGE);
-                put_bytes(buf, &topology::encode(change));
-            }
-            Self::Reshard(reshard) => {
-                buf.put_u8(OPERATION_RESHARD);
-                put_bytes(buf, &topology::encode(reshard));
-            }
-            Self::Auth(change) => {
-                buf.put_u8(OPERATION_AUTH);
-                put_bytes(buf, &topology::encode(change));
-            }
-            Self::Restore(step) => {
-                buf.put_u8(OPERATION_RESTORE);
-                put_bytes(buf, &topology::encode(step));
-            }
-            Self::Collection(change) => {
-                buf.put_u8(OPERATION_COLLECTION);
-                put_bytes(buf, &topology::encode(change));
-            }
-            Self::IndexValues { collection } => {
-                buf.put_u8(OPERATION_INDEX_VALUES);
-                buf.put_u32(collection.0);
-            }
-        }
-    }
-
-    fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let tag = reader.u8("meta operation")?;
-        Ok(match tag {
-            OPERATION_BOOTSTRAP => Self::Bootstrap {
-                cluster: ClusterId(reader.array("cluster id")?),
-                shards: reader.u16("shards")?,
-                groups: reader.u32("groups")?,
-                members: decode_members(reader)?,
-            },
-            OPERATION_CREATE_COLLECTION => Self::CreateCollection { name: reader.text("name")? },
-            OPERATION_BEGIN_DROP => Self::BeginDrop { name: reader.text("name")? },
-            OPERATION_ACK_FENCE => Self::AckFence {
-                collection: CollectionId(reader.u32("collection")?),
-                group: GroupId(reader.u32("group")?),
-            },
-            OPERATION_ACK_SWEPT => Self::AckSwept {
-                collection: CollectionId(reader.u32("collection")?),
-                group: GroupId(reader.u32("group")?),
-            },
-            OPERATION_INDEX_VALUES => {
-                Self::IndexValues { collection: CollectionId(reader.u32("collection")?) }
-            }
-            OPERATION_RESHARD => Self::Reshard(topology::decode(&reader.bytes("reshard")?)?),
-            OPERATION_AUTH => Self::Auth(topology::decode(&reader.bytes("auth change")?)?),
-            OPERATION_RESTORE => Self::Restore(topology::decode(&reader.bytes("restore")?)?),
-            OPERATION_COLLECTION => Self::Collection(topology::decode(&reader.bytes("settings")?)?),
-            OPERATION_CHANGE => Self::Change(topology::decode(&reader.bytes("change")?)?),
-            _ => return Err(Malformed::UnknownTag { field: "meta operation", tag: tag.into() }),
-        })
-    }
-}
-
-/// Appends a list of members: a count, and then each one's id, name, peer address and incarnation.
-///
-/// # Panics
-///
-/// If there are 2^32 members or more, which no limit of the system allows.
-pub fn encode_members(members: &[(NodeId, Member)], buf: &mut BytesMut) {
-    let count = u32::try_from(members.len()).expect("limits keep the list of members short");
-    buf.put_u32(count);
-    for (id, member) in members {
-        buf.put_u64(id.0);
-        put_bytes(buf, member.name.as_bytes());
-        put_bytes(buf, member.peer.as_bytes());
-        buf.put_slice(&member.incarnation.0);
-    }
-}
-
-/// Decodes a list of members from the front of `reader`.
-pub fn decode_members(reader: &mut Reader) -> Result<Vec<(NodeId, Member)>, Malformed> {
-    let count = reader.u32("member count")?;
-    let mut members = Vec::new();
-    for _ in 0..count {
-        let id = NodeId(reader.u64("node id")?);
-        let member = Member {
-            name: reader.text("node name")?,
-            peer: reader.text("peer address")?,
-            incarnation: Incarnation(reader.array("incarnation")?),
-        };
-        members.push((id, member));
-    }
-    Ok(members)
 }
 
 #[cfg(test)]

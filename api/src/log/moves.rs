@@ -21,7 +21,7 @@ use crate::encode::Encode;
 use crate::limits::{COLLECTIONS_MAX, KEY_BYTES_MAX, PART_ITEMS_MAX, SHARDS};
 use crate::reshard::Size;
 use crate::row::{Attributes, LeaseRecord};
-use crate::{CollectionId, Epoch, Header, Outcome, RowKind, ShardId, ShardSet};
+use crate::{CollectionId, Epoch, Header, Outcome, RowKind, ShardId, ShardSet, encode_enum};
 
 /// The maximum length of a row's storage key, which is LMDB's limit with pages of 4 KiB.
 pub const STORAGE_KEY_BYTES_MAX: usize = 1_982;
@@ -187,45 +187,37 @@ impl MovedRow {
 impl MoveOp {
     /// Returns the step's name, as `rdb inspect` prints it.
     pub fn name(&self) -> &'static str {
-        self.kind().1
-    }
-
-    fn kind(&self) -> (u8, &'static str) {
         match self {
-            Self::Send(_) => (1, "send"),
-            Self::Receive(_) => (2, "receive"),
-            Self::Import(_) => (3, "import"),
-            Self::Freeze => (4, "freeze"),
-            Self::Activate(_) => (5, "activate"),
-            Self::Release(_) => (6, "release"),
-            Self::Cancel => (7, "cancel"),
-            Self::Clear(_) => (8, "clear"),
+            Self::Send(_) => "send",
+            Self::Receive(_) => "receive",
+            Self::Import(_) => "import",
+            Self::Freeze => "freeze",
+            Self::Activate(_) => "activate",
+            Self::Release(_) => "release",
+            Self::Cancel => "cancel",
+            Self::Clear(_) => "clear",
         }
     }
+}
 
-    pub(crate) fn encode(&self, buf: &mut BytesMut) {
-        buf.put_u8(self.kind().0);
-        match self {
-            Self::Send(shards) | Self::Receive(shards) => shards.encode(buf),
-            Self::Import(part) => part.encode(buf),
-            Self::Activate(epoch) | Self::Release(epoch) => buf.put_u64(epoch.0),
-            Self::Clear(rows_max) => buf.put_u32(*rows_max),
-            Self::Freeze | Self::Cancel => {}
-        }
+encode_enum!(MoveOp {
+    1 => Send(shards),
+    2 => Receive(shards),
+    3 => Import(part),
+    4 => Freeze,
+    5 => Activate(epoch),
+    6 => Release(epoch),
+    7 => Cancel,
+    8 => Clear(rows_max),
+});
+
+impl Encode for Box<Part> {
+    fn put(&self, to: &mut BytesMut) {
+        self.encode(to);
     }
 
-    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        Ok(match reader.u8("step of a move")? {
-            1 => Self::Send(ShardSet::decode(reader)?),
-            2 => Self::Receive(ShardSet::decode(reader)?),
-            3 => Self::Import(Box::new(Part::decode(reader)?)),
-            4 => Self::Freeze,
-            5 => Self::Activate(Epoch(reader.u64("epoch")?)),
-            6 => Self::Release(Epoch(reader.u64("epoch")?)),
-            7 => Self::Cancel,
-            8 => Self::Clear(reader.u32("row limit")?),
-            tag => return Err(Malformed::UnknownTag { field: "step of a move", tag: tag.into() }),
-        })
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+        Part::decode(reader).map(Box::new)
     }
 }
 
@@ -272,7 +264,7 @@ impl Part {
         put_counted(buf, &self.rows, MovedRow::encode);
         put_counted(buf, &self.requests, |(header, outcome), buf| {
             header.encode(buf);
-            outcome.encode(buf);
+            outcome.put(buf);
         });
         match &self.end {
             Some(end) => end.encode(buf),
@@ -282,7 +274,7 @@ impl Part {
 
     /// Decodes a part from the front of `reader`.
     pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let request = |reader: &mut Reader| Ok((Header::decode(reader)?, Outcome::decode(reader)?));
+        let request = |reader: &mut Reader| Ok((Header::decode(reader)?, Outcome::take(reader)?));
         Ok(Self {
             next: Cursor::decode(reader)?,
             time_ms: reader.u64("group time")?,
@@ -302,7 +294,7 @@ impl End {
     fn encode(&self, buf: &mut BytesMut) {
         buf.put_u8(if self.times_ms.is_empty() { END } else { END_WITH_TIMES });
         self.floors_ms.iter().for_each(|floor| buf.put_u64(*floor));
-        put_by_shard(buf, &self.sequences);
+        self.sequences.put(buf);
         put_counted(buf, &self.counts, |(collection, size, digest), buf| {
             buf.put_u32(collection.0);
             buf.put_u64(size.rows);
@@ -310,7 +302,7 @@ impl End {
             buf.put_u128(*digest);
         });
         if !self.times_ms.is_empty() {
-            put_by_shard(buf, &self.times_ms);
+            self.times_ms.put(buf);
         }
     }
 
@@ -326,30 +318,20 @@ impl End {
             let size = Size { rows: reader.u64("rows")?, bytes: reader.u64("bytes")? };
             Ok((collection, size, u128::from_be_bytes(reader.array("digest")?)))
         };
+        let shards = SHARDS.into();
         let end = Self {
             floors_ms: [reader.u64("floor")?, reader.u64("floor")?],
-            sequences: take_by_shard(reader, "sequences")?,
+            sequences: reader.counted("sequences", shards, Encode::take)?,
             counts: reader.counted("counts", COLLECTIONS_MAX * RowKind::ALL.len(), counts)?,
-            times_ms: if has_times { take_by_shard(reader, "shard times")? } else { Vec::new() },
+            times_ms: if has_times {
+                reader.counted("shard times", shards, Encode::take)?
+            } else {
+                Vec::new()
+            },
         };
         if has_times && end.times_ms.is_empty() {
             return Err(Malformed::UnknownForm { field: "shard times" });
         }
         Ok(Some(end))
     }
-}
-
-fn put_by_shard(buf: &mut BytesMut, numbers: &[(ShardId, u64)]) {
-    put_counted(buf, numbers, |(shard, number), buf| {
-        buf.put_u16(shard.0);
-        buf.put_u64(*number);
-    });
-}
-
-fn take_by_shard(
-    reader: &mut Reader,
-    field: &'static str,
-) -> Result<Vec<(ShardId, u64)>, Malformed> {
-    let item = |reader: &mut Reader| Ok((ShardId(reader.u16("shard")?), reader.u64(field)?));
-    reader.counted(field, SHARDS.into(), item)
 }

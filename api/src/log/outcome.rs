@@ -5,11 +5,13 @@
 //! that changes nothing and is not stored. It means that the command must not run in this group, or
 //! at this time.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
-use crate::codec::{Malformed, Reader, put_bytes};
+use crate::codec::{Malformed, Reader};
+use crate::encode::Encode;
 use crate::id::Epoch;
 use crate::limits::BATCH_COMMANDS_MAX;
+use crate::{encode_enum, encode_struct};
 
 /// The results of the commands in one log entry, in the same order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -122,142 +124,63 @@ pub enum ApplyError {
     NoSpace,
 }
 
-const RESULT_EXECUTED: u8 = 0;
-const RESULT_REPLAYED: u8 = 1;
-const RESULT_NOT_OWNER: u8 = 2;
-const RESULT_DROPPING: u8 = 3;
-const RESULT_ID_REUSED: u8 = 4;
-const RESULT_STALE: u8 = 5;
-const RESULT_FROM_FUTURE: u8 = 6;
-const RESULT_OVERLOADED: u8 = 7;
-const RESULT_NO_SPACE: u8 = 8;
+encode_enum!(Verdict {
+    0 => Done,
+    1 => Already,
+    2 => NotFound,
+    3 => Mismatch,
+    4 => Conflict,
+    5 => TooLarge,
+    6 => NoSuchLease,
+    7 => LeaseFull,
+    8 => Compacted,
+    9 => FutureRevision,
+    10 => NotANumber,
+    11 => Overflow,
+    12 => NoSuchKey,
+    13 => Loading,
+    14 => KeyTaken,
+});
 
-const VALUE_NONE: u8 = 0;
-const VALUE_BYTES: u8 = 1;
-const VALUE_OMITTED: u8 = 2;
+encode_enum!(Value { 0 => None, 1 => Bytes(bytes), 2 => Omitted });
 
-impl Verdict {
-    /// Returns the tag that encodes the verdict on the wire and in dedup items.
-    pub fn tag(self) -> u8 {
-        match self {
-            Self::Done => 0,
-            Self::Already => 1,
-            Self::NotFound => 2,
-            Self::Mismatch => 3,
-            Self::Conflict => 4,
-            Self::TooLarge => 5,
-            Self::NoSuchLease => 6,
-            Self::LeaseFull => 7,
-            Self::Compacted => 8,
-            Self::FutureRevision => 9,
-            Self::NotANumber => 10,
-            Self::Overflow => 11,
-            Self::NoSuchKey => 12,
-            Self::Loading => 13,
-            Self::KeyTaken => 14,
-        }
-    }
+encode_struct!(Outcome { verdict, number, value });
 
-    /// Returns the verdict with this tag.
-    pub fn from_tag(tag: u8) -> Result<Self, Malformed> {
-        Ok(match tag {
-            0 => Self::Done,
-            1 => Self::Already,
-            2 => Self::NotFound,
-            3 => Self::Mismatch,
-            4 => Self::Conflict,
-            5 => Self::TooLarge,
-            6 => Self::NoSuchLease,
-            7 => Self::LeaseFull,
-            8 => Self::Compacted,
-            9 => Self::FutureRevision,
-            10 => Self::NotANumber,
-            11 => Self::Overflow,
-            12 => Self::NoSuchKey,
-            13 => Self::Loading,
-            14 => Self::KeyTaken,
-            _ => return Err(Malformed::UnknownTag { field: "verdict", tag: tag.into() }),
-        })
-    }
-}
+// The tags 0 and 1 are those of a command that was executed or replayed.
+encode_enum!(ApplyError {
+    2 => NotOwner { epoch },
+    3 => Dropping,
+    4 => IdReused,
+    5 => Stale { group_time_ms },
+    6 => FromFuture { group_time_ms },
+    7 => Overloaded,
+    8 => NoSpace,
+});
 
 impl Outcome {
     /// Creates an outcome without a value.
     pub fn bare(verdict: Verdict, number: u64) -> Self {
         Self { verdict, number, value: Value::None }
     }
-
-    /// Appends the outcome's encoding.
-    pub fn encode(&self, buf: &mut BytesMut) {
-        buf.put_u8(self.verdict.tag());
-        buf.put_u64(self.number);
-        match &self.value {
-            Value::None => buf.put_u8(VALUE_NONE),
-            Value::Bytes(bytes) => {
-                buf.put_u8(VALUE_BYTES);
-                put_bytes(buf, bytes);
-            }
-            Value::Omitted => buf.put_u8(VALUE_OMITTED),
-        }
-    }
-
-    /// Decodes an outcome from the front of `reader`.
-    pub fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        let verdict = Verdict::from_tag(reader.u8("verdict")?)?;
-        let number = reader.u64("version")?;
-        let value = match reader.u8("value kind")? {
-            VALUE_NONE => Value::None,
-            VALUE_BYTES => Value::Bytes(reader.bytes("value")?),
-            VALUE_OMITTED => Value::Omitted,
-            tag => return Err(Malformed::UnknownTag { field: "value kind", tag: tag.into() }),
-        };
-        Ok(Self { verdict, number, value })
-    }
 }
 
-impl CommandResult {
-    fn encode(&self, buf: &mut BytesMut) {
+impl Encode for CommandResult {
+    fn put(&self, to: &mut BytesMut) {
         match self {
             Self::Executed { outcome, replay } => {
-                buf.put_u8(if *replay { RESULT_REPLAYED } else { RESULT_EXECUTED });
-                outcome.encode(buf);
+                replay.put(to);
+                outcome.put(to);
             }
-            Self::Rejected(ApplyError::NotOwner { epoch }) => {
-                buf.put_u8(RESULT_NOT_OWNER);
-                buf.put_u64(epoch.0);
-            }
-            Self::Rejected(ApplyError::Dropping) => buf.put_u8(RESULT_DROPPING),
-            Self::Rejected(ApplyError::Overloaded) => buf.put_u8(RESULT_OVERLOADED),
-            Self::Rejected(ApplyError::NoSpace) => buf.put_u8(RESULT_NO_SPACE),
-            Self::Rejected(ApplyError::IdReused) => buf.put_u8(RESULT_ID_REUSED),
-            Self::Rejected(ApplyError::Stale { group_time_ms }) => {
-                buf.put_u8(RESULT_STALE);
-                buf.put_u64(*group_time_ms);
-            }
-            Self::Rejected(ApplyError::FromFuture { group_time_ms }) => {
-                buf.put_u8(RESULT_FROM_FUTURE);
-                buf.put_u64(*group_time_ms);
-            }
+            Self::Rejected(error) => error.put(to),
         }
     }
 
-    fn decode(reader: &mut Reader) -> Result<Self, Malformed> {
-        Ok(Self::Rejected(match reader.u8("result")? {
-            tag @ (RESULT_EXECUTED | RESULT_REPLAYED) => {
-                let outcome = Outcome::decode(reader)?;
-                return Ok(Self::Executed { outcome, replay: tag == RESULT_REPLAYED });
-            }
-            RESULT_NOT_OWNER => ApplyError::NotOwner { epoch: Epoch(reader.u64("epoch")?) },
-            RESULT_DROPPING => ApplyError::Dropping,
-            RESULT_OVERLOADED => ApplyError::Overloaded,
-            RESULT_NO_SPACE => ApplyError::NoSpace,
-            RESULT_ID_REUSED => ApplyError::IdReused,
-            RESULT_STALE => ApplyError::Stale { group_time_ms: reader.u64("group time")? },
-            RESULT_FROM_FUTURE => {
-                ApplyError::FromFuture { group_time_ms: reader.u64("group time")? }
-            }
-            tag => return Err(Malformed::UnknownTag { field: "result", tag: tag.into() }),
-        }))
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
+        if !matches!(reader.peek(), Some(0 | 1)) {
+            return ApplyError::take(reader).map(Self::Rejected);
+        }
+        let (replay, outcome) = Encode::take(reader)?;
+        Ok(Self::Executed { outcome, replay })
     }
 }
 
@@ -265,14 +188,14 @@ impl CommandResults {
     /// Encodes the results for another node.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::new();
-        self.0.iter().for_each(|result| result.encode(&mut buf));
+        self.0.iter().for_each(|result| result.put(&mut buf));
         buf.freeze()
     }
 
     /// Decodes what [`Self::encode`] wrote.
     pub fn decode(encoded: Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(encoded);
-        reader.list("results", BATCH_COMMANDS_MAX, CommandResult::decode).map(Self)
+        reader.list("results", BATCH_COMMANDS_MAX, CommandResult::take).map(Self)
     }
 }
 

@@ -8,6 +8,7 @@ use std::fmt;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Malformed, Reader, put_bytes};
+use crate::encode::Encode;
 use crate::id::{CollectionId, ConfigVersion, Epoch, MoveId, ShardId};
 use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
 use crate::moves::MoveOp;
@@ -199,7 +200,7 @@ impl Content {
             }
             Self::Move(id, step) => {
                 buf.put_u64(id.0);
-                step.encode(buf);
+                step.put(buf);
             }
             Self::Prepare(Prepare { config, watermark, first, collections }) => {
                 buf.put_u64(config.0);
@@ -237,7 +238,7 @@ impl Content {
                 collection: CollectionId(reader.u32("collection")?),
                 rows_max: reader.u32("row limit")?,
             },
-            KIND_MOVE => Self::Move(MoveId(reader.u64("move")?), MoveOp::decode(reader)?),
+            KIND_MOVE => Self::Move(MoveId(reader.u64("move")?), MoveOp::take(reader)?),
             KIND_PREPARE => Self::Prepare(Prepare {
                 config: ConfigVersion(reader.u64("config")?),
                 watermark: Watermark {

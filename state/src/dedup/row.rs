@@ -8,6 +8,7 @@
 use std::path::Path;
 
 use api::codec::{Malformed, Reader};
+use api::encode::Encode;
 use api::limits::REPLAY_RESULT_BYTES_MAX;
 use api::outcome::Value;
 use api::{Fingerprint, Header, Outcome, RequestClass, RequestId, ShardId};
@@ -51,9 +52,9 @@ impl PendingRow {
         match &outcome.value {
             Value::Bytes(bytes) if bytes.len() > REPLAY_RESULT_BYTES_MAX => {
                 let kept = Outcome { value: Value::Omitted, ..*outcome };
-                kept.encode(&mut self.items);
+                kept.put(&mut self.items);
             }
-            Value::Bytes(_) | Value::None | Value::Omitted => outcome.encode(&mut self.items),
+            Value::Bytes(_) | Value::None | Value::Omitted => outcome.put(&mut self.items),
         }
         self.count += 1;
         self.latest_issued_ms = self.latest_issued_ms.max(header.issued_at_ms);
@@ -128,7 +129,7 @@ impl Item {
             shard: ShardId(reader.u16("shard")?),
             id: RequestId(reader.array("request id")?),
             fingerprint: Fingerprint(reader.u64("fingerprint")?),
-            outcome: Outcome::decode(reader)?,
+            outcome: Outcome::take(reader)?,
         })
     }
 
