@@ -31,6 +31,10 @@ const CHECKPOINT_PARTS: u64 = 6;
 /// Smaller checkpoints would save hardly any space.
 const CHECKPOINT_BYTES_MIN: u64 = 256 << 10;
 
+/// A copy is worth replacing a file if it frees 1/n of that file, and at least this much.
+const FREED_PARTS: u64 = 8;
+const FREED_BYTES_MIN: u64 = 1 << 20;
+
 /// The free space on this node's disk, on its peers' disks, and in its maps.
 pub struct Space {
     /// The configured reserve and floor.
@@ -155,10 +159,13 @@ impl Space {
         self.spare_bytes(work) >= Some(bytes)
     }
 
-    /// Whether a copy of a state fits, once a file of `replaced_bytes` is deleted.
+    /// Whether a copy of a state fits, once a file of `replaced_bytes` is deleted. One that frees
+    /// space always does, because only several such copies together may lift a disk off its floor.
     pub fn fits_copy(&self, bytes: u64, replaced_bytes: u64) -> bool {
+        let freed_bytes = replaced_bytes.saturating_sub(bytes);
         let needed_bytes = bytes.saturating_add(self.thresholds.stops_at(Work::Copy));
-        needed_bytes <= self.metrics().free_bytes + replaced_bytes
+        freed_bytes >= FREED_BYTES_MIN.max(replaced_bytes / FREED_PARTS)
+            || needed_bytes <= self.metrics().free_bytes + replaced_bytes
     }
 
     /// Counts a group's new system rows, until a measurement must have seen them. The length of a

@@ -300,3 +300,11 @@ fn a_follower_counts_more_free_pages_than_any_leader_does() {
     assert_eq!(admitted, [true, true, false]);
     assert!(space.admit_entries(FIRST, 0, WriteCost::default()));
 }
+
+#[test]
+fn below_its_limit_a_copy_fits_only_in_place_of_a_much_larger_file() {
+    let fits =
+        |free, copy: u64, replaced: u64| with_free(free).fits_copy(copy * MIB, replaced * MIB);
+    assert!(fits(160, 10, 0) && !fits(159, 10, 0));
+    assert!(fits(20, 70, 80) && !fits(20, 71, 80));
+}

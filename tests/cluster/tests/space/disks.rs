@@ -62,6 +62,13 @@ async fn wait_for_rejected_entries(node: &Node) {
     .await;
 }
 
+async fn wait_for_shrunk_log(node: &Node) {
+    until("a shrunk log", WAIT_MAX, async || {
+        node.log().contains("shrank the log").then_some(()).ok_or(node.log())
+    })
+    .await;
+}
+
 async fn write_rows(client: &Client, rows: usize) {
     let value = random_value();
     for row in 0..rows {
@@ -158,10 +165,7 @@ async fn deletes_whose_ids_keep_their_values_stop_before_the_floor() {
 
     // The log gives way first.
     disk.fill(40 * MIB);
-    until("a shrunk log", WAIT_MAX, async || {
-        node.log().contains("shrank the log").then_some(()).ok_or(node.log())
-    })
-    .await;
+    wait_for_shrunk_log(node).await;
     node.pause();
     disk.fill(16 * MIB);
     node.resume();
@@ -247,15 +251,6 @@ async fn a_node_whose_write_finds_no_byte_left_restarts_and_waits_for_space() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fullest_follower_waits_at_its_floor_and_replaces_its_state_once_a_copy_fits() {
-    follower_returns_from_its_floor("rdbctl del --prefix rows '' --yes").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_follower_at_its_floor_comes_back_once_its_collection_was_dropped() {
-    follower_returns_from_its_floor("rdbctl collections drop rows --yes").await;
-}
-
-async fn follower_returns_from_its_floor(remedy: &str) {
     let cluster = Cluster::start_with(small_reserve().nodes(3).groups(1)).await;
     let node = cluster.beside(cluster.leader(1).await);
     let client = &cluster.beside(node).client;
@@ -270,7 +265,7 @@ async fn follower_returns_from_its_floor(remedy: &str) {
     .await;
     assert!(node.is_running() && disk.free_bytes() > 2 * MIB, "{}", disk.free_bytes());
 
-    cluster.shell(remedy).ok();
+    cluster.shell("rdbctl del --prefix rows '' --yes").ok();
     client.ok(&Command::put_key("rows", "k", "after")).await;
     cluster.wait_caught_up(2 * WAIT_MAX).await;
     node.wait_ready(WAIT_MAX).await;
@@ -278,6 +273,34 @@ async fn follower_returns_from_its_floor(remedy: &str) {
         node.client.ok(&Command::get_key("rows", "k").stale()).await.triple().value,
         "after"
     );
+}
+
+/// No single state is large enough to lift the disk to the limit for copies.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_at_its_floor_comes_back_once_its_collection_was_dropped() {
+    let cluster = Cluster::start_with(small_reserve().nodes(3).groups(4)).await;
+    let client = &cluster.node(0).client;
+    let node = cluster.node(2);
+    let disk = move_to_small_disk(node);
+    write_rows(client, 36).await;
+    cluster.wait_caught_up(WAIT_MAX).await;
+
+    // The log gives way first.
+    disk.fill(30 * MIB);
+    wait_for_shrunk_log(node).await;
+    node.pause();
+    disk.fill(5 * MIB);
+    node.resume();
+    node.wait_reason(&["this node waits for space"], WAIT_MAX).await;
+
+    write_eventually(client, &Command::drop_collection("rows").id("drop")).await;
+    write_rows(client, 1).await;
+    cluster.wait_caught_up(2 * WAIT_MAX).await;
+    until("the space of the dropped rows", WAIT_MAX, async || {
+        let free_bytes = disk.free_bytes();
+        (free_bytes > 2 * FLOOR_BYTES).then_some(()).ok_or(format!("{} MiB", free_bytes / MIB))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
