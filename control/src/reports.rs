@@ -67,12 +67,13 @@ impl Monitoring for MonitoringService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
-        // This needs no open group, so a node that started without a quorum reports too.
-        let no_cluster = || Status::failed_precondition("node has no cluster yet");
-        let cluster = self.node.member.get().ok_or_else(no_cluster)?;
+        // A node that waits for a quorum or for space must report too, or it would count as up.
+        let cluster = self.node.member.get().cloned().or_else(|| self.node.stored_cluster());
+        let cluster =
+            cluster.ok_or_else(|| Status::failed_precondition("node has no cluster yet"))?;
         let name = peer_name(&request)?;
         let route = request.get_ref().route.as_ref();
-        check_route(cluster, route, &name.0).map_err(Status::permission_denied)?;
+        check_route(&cluster, route, &name.0).map_err(Status::permission_denied)?;
 
         let topic = match request.get_ref().topic() {
             report_request::Topic::Status => Topic::Status,

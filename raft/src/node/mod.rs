@@ -224,6 +224,12 @@ impl Node {
         ))
     }
 
+    /// Returns the cluster as it is stored, for a node that is still waiting to open its data.
+    pub fn stored_cluster(&self) -> Option<Arc<Cluster>> {
+        let adopted = self.registry.identity().adopted?;
+        Some(Arc::new(Cluster::new(&adopted, Arc::clone(&self.peers))))
+    }
+
     /// Replaces the seeds that the node started with.
     pub fn set_seeds(&self, seeds: BTreeMap<String, String>) {
         self.peers.set_seeds(seeds);

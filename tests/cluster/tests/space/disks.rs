@@ -392,6 +392,27 @@ async fn the_build_of_a_value_index_leaves_the_last_space_to_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_other_nodes_report_one_that_lacks_the_space_to_start() {
+    let cluster = Cluster::start_with(small_reserve().nodes(3)).await;
+    let node = cluster.node(2);
+    let disk = move_to_small_disk(node);
+    node.wait_ready(WAIT_MAX).await;
+    node.terminate();
+    disk.fill(2 * MIB);
+    disk.start(node);
+
+    until("a report of the waiting node", WAIT_MAX, async || {
+        let health = cluster.node(0).client.page("/v1/health").await.map_err(|none| none.why)?;
+        let health = health.text();
+        health.contains("is not ready: waiting for free disk space").then_some(()).ok_or(health)
+    })
+    .await;
+
+    disk.remove_filler();
+    cluster.wait_settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_inodes_waits_and_resumes() {
     let (cluster, disks) = on_small_disks(1).await;
     let node = cluster.node(0);
