@@ -167,7 +167,7 @@ impl Fault {
 }
 
 /// Whether a write to a new file in `directory` finds no space. Only that shows every quota.
-fn is_full(directory: &Path) -> bool {
+pub fn is_full(directory: &Path) -> bool {
     let mut bytes = io::repeat(1).take(FULL_BELOW_BYTES);
     let probe =
         tempfile::tempfile_in(directory).and_then(|mut file| io::copy(&mut bytes, &mut file));

@@ -53,6 +53,12 @@ pub trait Storage: Send + Sync + 'static {
     /// points.
     fn space(&self, data: &Path) -> Result<Space, Fault>;
 
+    /// Whether a trial write under `data` finds no space. That also shows a quota which
+    /// [`Self::space`] does not.
+    fn is_full(&self, _data: &Path) -> bool {
+        false
+    }
+
     /// Returns what runs the log's writes.
     fn log_driver(&self) -> wal::Driver {
         wal::Driver::Thread
@@ -151,6 +157,10 @@ impl Storage for MachineStorage {
             }
         }
         Ok(fullest)
+    }
+
+    fn is_full(&self, data: &Path) -> bool {
+        ["", LOG_FOLDER, STATE_FOLDER].iter().any(|name| disk::fault::is_full(&data.join(name)))
     }
 }
 

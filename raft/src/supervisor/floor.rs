@@ -6,7 +6,7 @@ use std::time::Duration;
 use space::Work;
 use tokio::time::{Instant, sleep};
 
-use crate::host::storage::OnDiskFloor;
+use crate::host::storage::{OnDiskFloor, blocking};
 use crate::node::{Fatal, Node, kept_files, sizes};
 
 /// How often free space is measured.
@@ -58,4 +58,15 @@ pub(super) async fn wait_to_open(node: &Node) {
         kept_files::refresh(node).await;
         sleep(POLL_INTERVAL / 4).await;
     }
+
+    while node.options.storage.on_disk_floor == OnDiskFloor::Wait && is_full(node).await {
+        node.waits_for("waiting for free disk space: a file system's quota is used up".to_owned());
+        sleep(OPEN_PAUSE).await;
+    }
+}
+
+async fn is_full(node: &Node) -> bool {
+    let storage = Arc::clone(&node.world.disk);
+    let data = node.options.data.clone();
+    blocking(move || storage.is_full(&data)).await
 }
