@@ -14,12 +14,13 @@
 //! * SPACE-2: writes never take the space for deletes. They leave a majority an eighth of the
 //!   recovery space, and enough to end the largest lease of each group.
 //!
-//! Only log entries and copies take space. A replica takes an entry only if the free space that it
-//! has measured, less the cost of all that the measurement may have missed, is above the limit for
-//! that entry. A copy measures as it goes, and ends at its limit. So the work that was admitted
-//! last has left its own limit free, and no limit is below half of the floor (SPACE-1). The leader
-//! applies the same test to a majority, and the lowest limit for writes is an eighth above the one
-//! for deletes, plus the leases (SPACE-2).
+//! Space is taken by log entries, and by files that copy a state, such as snapshots and backups. A
+//! replica takes an entry only if the free space that it has measured, less the cost of all that
+//! the measurement may have missed, is above the limit for that entry. A file is measured as it
+//! grows, and is given up at its limit. So the work that was admitted last has left its own limit
+//! free, and no limit is below half of the floor (SPACE-1). The leader applies the same test to a
+//! majority, and the lowest limit for writes is an eighth above the one for deletes, plus the
+//! leases (SPACE-2).
 //!
 //! A full disk therefore has a way back. Deletes take a quarter of the remaining space at a time,
 //! and wait for their history to be trimmed. What they free then counts as space for writes, even
@@ -29,7 +30,9 @@
 //!
 //! * no other program takes the space, and any limit on it shows in `df`;
 //! * estimates are upper bounds, and an entry's cost shows in the second measurement after it;
-//! * the log is purged, so that entries which add no data, such as renewals, take no lasting space;
+//! * entries that add no data, such as renewals, trims and drops, take no lasting space. They have
+//!   no estimate, and a leader does not test them, because they are the way back;
+//! * no shrink starts below the floor, where it may briefly take half of what is left;
 //! * the gap below each limit absorbs what is admitted at the same moment: the rest of a batch, the
 //!   writes of other leaders, and the deletes of a follower's other groups.
 //!
