@@ -44,6 +44,8 @@ struct State {
     unread_since: Instant,
     last_received: Instant,
     last_sent: Instant,
+    /// Whether the socket has refused bytes since then.
+    is_blocked: bool,
     /// The number of requests whose responses are endless.
     endless: usize,
     /// When the last endless response ended, or else when the connection was opened.
@@ -101,6 +103,7 @@ impl Activity {
             unread_since: now,
             last_received: now,
             last_sent: now,
+            is_blocked: false,
             endless: 0,
             endless_ended: now,
             http2: false,
@@ -128,9 +131,15 @@ impl Activity {
     pub(crate) fn sent(&self, now: Instant) {
         let mut state = self.state.lock();
         state.last_sent = now;
+        state.is_blocked = false;
         if let Phase::Busy(_) = state.phase {
             state.phase = Phase::Busy(now);
         }
+    }
+
+    /// Records that the socket's buffer is full.
+    pub(crate) fn blocked(&self) {
+        self.state.lock().is_blocked = true;
     }
 
     /// Records that a request's headers are complete.
@@ -157,6 +166,8 @@ impl Activity {
         let state = self.state.lock();
         let (due, overdue) = match state.phase {
             Phase::Head(since) => (since + timeouts.header, Overdue::Slow),
+            // The end of the last response is still in the buffers of hyper or TLS.
+            Phase::Idle(_) if state.is_blocked => (state.last_sent + timeouts.stall, Overdue::Slow),
             Phase::Idle(since) => (since + timeouts.idle, Overdue::Old),
             Phase::Busy(active) => state.stall_deadline(active, timeouts),
         };
@@ -299,6 +310,20 @@ mod tests {
         let head = idle + 20 * SECOND;
         activity.received(head);
         assert_eq!(activity.deadline(&timeouts), (head + timeouts.header, Overdue::Slow));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_not_idle_while_the_end_of_a_response_is_unsent() {
+        let timeouts = Timeouts::default();
+        let now = Instant::now();
+        let activity = Activity::open(now);
+        let request = activity.begin(now, false);
+        activity.blocked();
+        tokio::time::advance(SECOND).await;
+        drop(request);
+        assert_eq!(activity.deadline(&timeouts), (now + timeouts.stall, Overdue::Slow));
+        activity.sent(now + SECOND);
+        assert_eq!(activity.deadline(&timeouts), (now + SECOND + timeouts.idle, Overdue::Old));
     }
 
     #[tokio::test(start_paused = true)]

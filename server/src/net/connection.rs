@@ -36,7 +36,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
-use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 use tower::{BoxError, Service};
 use tracing::{debug, info, warn};
@@ -48,6 +47,7 @@ use crate::net::body::{PIECE_BYTES, TrackedBody};
 use crate::net::cutoff::Cutoff;
 use crate::net::plain;
 use crate::net::slots::{NoSlot, Slot};
+use crate::net::socket::WatchedSocket;
 use crate::net::streams::{SharedStreams, StreamLimits};
 use crate::net::tls::{TRUSTED, Tls};
 use crate::options::{
@@ -162,7 +162,8 @@ impl ListenerContext {
         activity: Arc<Activity>,
     ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<>, Caller)> {
         let Some(tls) = &self.tls else {
-            return Ok((Either::Left(watched(socket, activity)), Caller::new(remote.ip(), None)));
+            let socket = WatchedSocket { socket, activity };
+            return Ok((Either::Left(socket), Caller::new(remote.ip(), None)));
         };
         if plain::is_plain(&socket).await? {
             let _gone = plain::reject(socket).await;
@@ -171,7 +172,7 @@ impl ListenerContext {
 
         let config = tls.get();
         let acceptor = TlsAcceptor::from(Arc::clone(&config.server));
-        let stream = acceptor.accept(watched(socket, activity)).await?;
+        let stream = acceptor.accept(WatchedSocket { socket, activity }).await?;
 
         let session = stream.get_ref().1;
         let mut caller = Caller::new(remote.ip(), config.identify(session));
@@ -296,18 +297,6 @@ impl ListenerContext {
             close(connection.as_mut());
         }
     }
-}
-
-/// Reports the socket's traffic to `activity`. This sits below TLS, so that a record that
-/// trickles in counts as well.
-fn watched(socket: TcpStream, activity: Arc<Activity>) -> impl AsyncRead + AsyncWrite + Unpin {
-    let of_writes = Arc::clone(&activity);
-    let socket = InspectWriter::new(socket, move |_| of_writes.sent(Instant::now()));
-    InspectReader::new(socket, move |bytes| {
-        if !bytes.is_empty() {
-            activity.received(Instant::now());
-        }
-    })
 }
 
 /// Ready when the deadline has passed. The deadline moves with every request, so the timer is

@@ -2,8 +2,8 @@
 //!
 //! [`serve`] accepts a connection if [`slots`] has one free. [`connection`] sets up [`tls`] and
 //! runs HTTP on it, with the timeout that [`activity`] picks and the limits of [`streams`].
-//! [`body`] reports how far the peer has read each response, and [`cutoff`] ends one whose
-//! credentials were revoked.
+//! [`socket`] reports the traffic, [`body`] how far the peer has read each response, and [`cutoff`]
+//! ends one whose credentials were revoked.
 
 pub(crate) mod activity;
 mod body;
@@ -12,5 +12,6 @@ mod cutoff;
 mod plain;
 pub mod serve;
 pub(crate) mod slots;
+mod socket;
 mod streams;
 pub mod tls;
