@@ -268,7 +268,7 @@ impl Client {
     /// Reads the row under `key` from every endpoint with a stale read, to compare replicas.
     ///
     /// All endpoints are queried concurrently and without retries. Returns one result per
-    /// endpoint, in the order of [`Builder::endpoints`].
+    /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints).
     pub async fn locate_everywhere(&self, collection: &str, key: &str) -> Vec<Held> {
         let payload = Payload {
             collection: Some(collection),
