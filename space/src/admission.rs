@@ -198,7 +198,7 @@ impl Space {
         let growth_bytes = growth.total_bytes();
 
         // The leader stores each write too, even if its disk is not among the majority's (SPACE-1).
-        if disk.spare_bytes(Work::Upkeep) < Some(growth_bytes + growth.received_bytes()) {
+        if disk.spare_bytes(Work::Maintenance) < Some(growth_bytes + growth.received_bytes()) {
             let DiskSpace { free_bytes, reserve_bytes } = disk.space;
             return Err(Unavailable::DiskFull { free_bytes, reserve_bytes });
         }
@@ -214,7 +214,9 @@ impl Space {
     pub fn budget(&self, group: GroupId, me: NodeId, voters: &Voters) -> SpaceBudget {
         let Measured { disk, growth, .. } = &*self.measured.lock();
         // The leader applies each delete too, even if its disk is not among the majority's.
-        let Some(own_bytes) = disk.spare_bytes(Work::Upkeep) else { return SpaceBudget::default() };
+        let Some(own_bytes) = disk.spare_bytes(Work::Maintenance) else {
+            return SpaceBudget::default();
+        };
         let own_bytes = own_bytes + disk.reusable_in(group);
 
         let on_majority = |bytes: fn(&DiskReport, GroupId) -> u64| {
@@ -246,11 +248,11 @@ impl Space {
 
     /// Returns the space that this node has for the entries of a group that it follows, if any.
     ///
-    /// It stops at its floor. If the group needs it for a majority, it goes on for the upkeep that
-    /// a leader still proposes.
+    /// It stops at its floor. If the group needs it for a majority, it goes on for the maintenance
+    /// that a leader still proposes.
     pub fn bytes_for_entries(&self, group: GroupId, me: NodeId, voters: &Voters) -> Option<u64> {
         let is_needed = !majority::agrees(voters, |id| id != me && self.disks.is_above_floor(id));
-        let work = if is_needed { Work::Upkeep } else { Work::Delete };
+        let work = if is_needed { Work::Maintenance } else { Work::Delete };
 
         let Measured { disk, usage, growth, .. } = &*self.measured.lock();
         let free_bytes = disk.spare_bytes(work)?.checked_sub(growth.received_bytes())?;

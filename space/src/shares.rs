@@ -40,7 +40,7 @@ pub enum Work {
     /// A delete, or any entry on a follower that its group can do without.
     Delete,
     /// An entry that keeps a group alive: an election, a renewal or a trim.
-    Upkeep,
+    Maintenance,
 }
 
 /// The settings `storage.disk_reserve` and `storage.disk_floor`.
@@ -65,7 +65,7 @@ impl Thresholds {
             Work::WriteIntoFreePages => floor_bytes + self.share_bytes(BELOW_WRITES),
             Work::Copy => floor_bytes + self.share_bytes(BELOW_WRITES).min(COPY_MARGIN_BYTES_MAX),
             Work::Delete => floor_bytes,
-            Work::Upkeep => floor_bytes / 2,
+            Work::Maintenance => floor_bytes / 2,
         }
     }
 
@@ -102,7 +102,7 @@ mod tests {
         Work::WriteIntoFreePages,
         Work::Copy,
         Work::Delete,
-        Work::Upkeep,
+        Work::Maintenance,
     ];
 
     fn limits(reserve_bytes: u64, floor_bytes: u64) -> [u64; 7] {
