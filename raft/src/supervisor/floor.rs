@@ -60,7 +60,7 @@ pub(super) async fn wait_to_open(node: &Node) {
     }
 
     while node.options.storage.on_disk_floor == OnDiskFloor::Wait && is_full(node).await {
-        node.waits_for("waiting for free disk space: a file system's quota is used up".to_owned());
+        node.waits_for("waiting for free disk space: check `df` and any quota".to_owned());
         sleep(OPEN_PAUSE).await;
     }
 }
