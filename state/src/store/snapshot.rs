@@ -76,9 +76,12 @@ impl Store {
         }
     }
 
-    /// Records that a snapshot did not fit on the disk.
+    /// Records that a snapshot did not fit on the disk. It warns only once, because it is called
+    /// for as long as the disk stays full.
     pub fn defer_snapshot(&self) {
-        tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
+        if self.shared.meter.builds_deferred.get() == 0 {
+            tracing::warn!(group = %self.group(), "snapshot deferred: the disk is nearly full");
+        }
         self.shared.meter.builds_deferred.add();
     }
 
