@@ -58,21 +58,18 @@ impl Disks {
 
     /// Whether the voter has recently reported, and its free space was not below its floor.
     pub fn is_above_floor(&self, voter: NodeId) -> bool {
-        self.has_space_for(voter, Work::Delete, true)
+        let reports = self.reports.lock();
+        let report = reports.get(&voter).filter(|report| report.is_recent());
+        let has_space = |disk: &DiskReport| disk.spare_bytes(Work::Delete).is_some();
+        report.is_some_and(|report| report.disk.as_ref().is_none_or(has_space))
     }
 
     /// Whether the voter has recently reported enough free space to take over as leader. That is
     /// more than its reserve, so that leadership does not bounce.
     pub fn has_headroom(&self, voter: NodeId) -> bool {
-        self.has_space_for(voter, Work::Background, false)
-    }
-
-    fn has_space_for(&self, voter: NodeId, work: Work, if_unknown: bool) -> bool {
         let reports = self.reports.lock();
-        let Some(report) = reports.get(&voter).filter(|report| report.is_recent()) else {
-            return false;
-        };
-        report.disk.as_ref().map_or(if_unknown, |disk| disk.spare_bytes(work).is_some())
+        let report = reports.get(&voter).filter(|report| report.is_recent());
+        report.and_then(|report| report.disk.as_ref()?.spare_bytes(Work::Background)).is_some()
     }
 
     /// Returns the lowest limit on history that any of the voters has recently reported.
