@@ -160,12 +160,19 @@ impl Space {
     }
 
     /// Whether a copy of a state fits, once a file of `replaced_bytes` is deleted. One that frees
-    /// space always does, because only several such copies together may lift a disk off its floor.
+    /// space counts as maintenance, because only several together may lift a disk off its floor.
     pub fn fits_copy(&self, bytes: u64, replaced_bytes: u64) -> bool {
         let freed_bytes = replaced_bytes.saturating_sub(bytes);
-        let needed_bytes = bytes.saturating_add(self.thresholds.stops_at(Work::Copy));
-        freed_bytes >= FREED_BYTES_MIN.max(replaced_bytes / FREED_PARTS)
-            || needed_bytes <= self.metrics().free_bytes + replaced_bytes
+        let frees_space = freed_bytes >= FREED_BYTES_MIN.max(replaced_bytes / FREED_PARTS);
+        let work = if frees_space { Work::Maintenance } else { Work::Copy };
+        let needed_bytes = bytes.saturating_add(self.thresholds.stops_at(work));
+        needed_bytes <= self.metrics().free_bytes + replaced_bytes
+    }
+
+    /// Whether a copy fits for a replica that has no state. It passes wherever [`Self::fits_copy`]
+    /// has let the old state go, so that an interrupted copy can be repeated.
+    pub fn fits_missing_state(&self, bytes: u64) -> bool {
+        self.fits(Work::Maintenance, bytes)
     }
 
     /// Counts a group's new system rows, until a measurement must have seen them. The length of a

@@ -29,6 +29,9 @@ use crate::snapshot::{self, Wanted};
 /// A snapshot is assumed to need this many times its size, with its unpacked file.
 const UNPACKED_TIMES: u64 = 4;
 
+/// A start that finds no state leaves an empty one, which is smaller than this.
+const EMPTY_STATE_BYTES_MAX: u64 = 1 << 20;
+
 /// The pause between attempts to unpack a snapshot, each of which fills the disk for a moment.
 const UNPACK_PAUSE: Duration = Duration::from_secs(30);
 
@@ -245,11 +248,13 @@ impl<'a> StateRepair<'a> {
     /// Deletes the old state if the new one fits only in its place (S3).
     async fn make_space(&self, bytes: u64) -> Result<(), String> {
         let space = &self.node.space;
-        if space.fits_copy(bytes, 0) {
+        let old_bytes = self.on_disk(Repair::file_bytes).await;
+        let is_missing = old_bytes <= EMPTY_STATE_BYTES_MAX;
+        if space.fits_copy(bytes, 0) || (is_missing && space.fits_missing_state(bytes)) {
             return Ok(());
         }
 
-        if !space.fits_copy(bytes, self.on_disk(Repair::file_bytes).await) {
+        if !space.fits_copy(bytes, old_bytes) {
             return Err("its copy does not fit on this node's disk".to_owned());
         }
         let data = &self.node.options.data;

@@ -306,5 +306,16 @@ fn below_its_limit_a_copy_fits_only_in_place_of_a_much_larger_file() {
     let fits =
         |free, copy: u64, replaced: u64| with_free(free).fits_copy(copy * MIB, replaced * MIB);
     assert!(fits(160, 10, 0) && !fits(159, 10, 0));
-    assert!(fits(20, 70, 80) && !fits(20, 71, 80));
+    assert!(fits(45, 70, 80) && !fits(45, 71, 80) && !fits(39, 70, 80));
+}
+
+#[test]
+fn a_copy_that_may_replace_a_state_still_fits_once_that_state_is_gone() {
+    for free in (0..200).step_by(10) {
+        for copy in (10..=80).step_by(10) {
+            let may_replace = with_free(free).fits_copy(copy * MIB, 80 * MIB);
+            let fits_afterwards = with_free(free + 80).fits_missing_state(copy * MIB);
+            assert!(!may_replace || fits_afterwards, "{copy} MiB with {free} MiB free");
+        }
+    }
 }
