@@ -207,13 +207,18 @@ async fn read_copy(
     mut chunks: mpsc::Sender<peer::SnapshotChunk>,
 ) -> io::Result<()> {
     let mut copy = blocking::run(move || store.copy()).await??;
-    let _noticed_at_the_first_chunk = started.send(copy.header().clone());
-
+    let mut started = Some(started);
     let mut offset = 0;
     loop {
         let data;
         (data, copy) =
             blocking::run(move || next_chunk(&mut copy).map(|data| (data, copy))).await??;
+        // The header may make the receiver delete its state, so it waits for the first read, which
+        // fails on a low disk.
+        if let Some(started) = started.take() {
+            let _noticed_at_the_first_chunk = started.send(copy.header().clone());
+        }
+
         let bytes = data.len() as u64;
         let chunk = peer::SnapshotChunk { header: None, offset, data };
         if bytes == 0 || !matches!(timeout(STALL_MAX, chunks.send(chunk)).await, Ok(Ok(()))) {
