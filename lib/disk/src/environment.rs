@@ -22,6 +22,9 @@ pub const DATA_FILE: &str = "data.mdb";
 /// The name LMDB gives its lock file.
 pub const LOCK_FILE: &str = "lock.mdb";
 
+/// The folder for temporary copies, beside those files. Nothing in it outlasts its process.
+pub const SCRATCH_FOLDER: &str = "scratch";
+
 /// A map that is opened for writing has at least `map_bytes` divided by this free.
 const HEADROOM_DIVISOR: usize = 4;
 

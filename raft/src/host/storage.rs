@@ -33,6 +33,12 @@ pub fn state_folders(data: &Path) -> Vec<(GroupId, PathBuf)> {
     groups
 }
 
+/// Returns the folders of the log and of the states in `data`. The log's need not exist.
+pub fn environment_folders(data: &Path) -> Vec<PathBuf> {
+    let states = state_folders(data).into_iter().map(|(_, folder)| folder);
+    [data.join(LOG_FOLDER)].into_iter().chain(states).collect()
+}
+
 /// Runs work on the node's files, off the async threads.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     disk::blocking::run(work).await.expect("file work does not panic")

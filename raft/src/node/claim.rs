@@ -1,11 +1,13 @@
 //! Locks a data directory and checks that this node may use it.
 
 use api::{ClusterId, Incarnation};
+use disk::environment::SCRATCH_FOLDER;
 use disk::fault::OrFault;
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
 use crate::host::clock::Entropy;
+use crate::host::storage::environment_folders;
 use crate::identity::generations::Generations;
 use crate::identity::{Identity, IdentityError, rejoin};
 use crate::node::Options;
@@ -38,6 +40,11 @@ impl Claim {
             return Err(StartError::Occupied(options.data));
         }
         let generations = Generations::load(&options.data, entropy.number())?;
+
+        // These files may hold the very space that the node waits for before it opens its data.
+        for folder in environment_folders(&options.data) {
+            let _reported_when_opened = disk::file::remove_folder(&folder.join(SCRATCH_FOLDER));
+        }
         Ok(Self { options, identity, generations, former_cluster, last_check, lock })
     }
 }

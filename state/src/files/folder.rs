@@ -12,7 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use disk::Fault;
-use disk::environment::{DATA_FILE, LOCK_FILE};
+use disk::environment::{DATA_FILE, LOCK_FILE, SCRATCH_FOLDER};
 use disk::fault::OrFault;
 use disk::file::{remove_if_present, sync_directory};
 
@@ -92,7 +92,7 @@ impl Folder {
     }
 
     fn scratch(&self) -> PathBuf {
-        self.path.join("scratch")
+        self.path.join(SCRATCH_FOLDER)
     }
 }
 

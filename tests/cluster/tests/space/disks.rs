@@ -413,6 +413,20 @@ async fn the_other_nodes_report_one_that_lacks_the_space_to_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_starts_although_its_own_temporary_files_fill_the_disk() {
+    let (cluster, disks) = on_small_disks(1).await;
+    let node = cluster.node(0);
+    node.kill();
+
+    let scratch = disks[0].path().join("state/1/scratch");
+    fs::create_dir_all(&scratch).unwrap();
+    let size = usize::try_from(disks[0].free_bytes() - MIB).unwrap();
+    fs::write(scratch.join("packed"), vec![1; size]).unwrap();
+    disks[0].start(node);
+    node.wait_ready(WAIT_MAX).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_inodes_waits_and_resumes() {
     let (cluster, disks) = on_small_disks(1).await;
     let node = cluster.node(0);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
-use disk::environment::DATA_FILE;
+use disk::environment::{DATA_FILE, SCRATCH_FOLDER};
 use disk::fault::OrFault;
 use disk::{Environment, Fault, FileUsage, Replacement};
 use failpoints::CrashPoint;
@@ -25,9 +25,6 @@ const READERS_MAX: u32 = 512;
 
 /// The row of table `system` that holds the last checkpoint.
 const JOURNAL_ROW: &str = "journal";
-
-/// The folder for compacted copies, within the log's directory.
-const SCRATCH_FOLDER: &str = "scratch";
 
 /// How much of the journal the environment contains: `salt:8 | last:8 | state:1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
