@@ -27,19 +27,20 @@ const COPY_MARGIN_BYTES_MAX: u64 = 64 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// What can wait: automatic snapshots, backups to this disk, moves, index builds, and taking
-    /// over as leader.
+    /// over as leader. Moves and index builds count freed space, as writes do.
     Background,
     /// A write that adds data.
     Write,
-    /// Such a write, as far as deletes in any group have freed space for it.
+    /// Such a write, if the space that deletes have freed in any group makes up the reserve.
     WriteAfterDeletes,
-    /// Such a write, as far as its own group's state has free pages for it.
+    /// Such a write, if the free pages of its own group's state make up the reserve.
     WriteIntoFreePages,
     /// A copy of a state, for a repair, a shrink or a follower.
     Copy,
     /// A delete, or any entry on a follower that its group can do without.
     Delete,
-    /// An entry that keeps a group alive: an election, a renewal or a trim.
+    /// What keeps a group alive: an election, a renewal, a trim, and a copy that takes the place of
+    /// a much larger or a missing state.
     Maintenance,
 }
 
