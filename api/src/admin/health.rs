@@ -8,6 +8,7 @@
 
 mod auth;
 mod certificates;
+mod configuration;
 mod diagnostics;
 mod divergence;
 mod endpoints;
@@ -40,7 +41,7 @@ use crate::cluster::{GroupState, WarningCode};
 pub struct Notice {
     /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
     /// `slow_link`, `slow_leader`, `certificate`, `quota`, `too_few_zones`, `zones_pending`,
-    /// `leader_zone_empty`, `spare_nodes`, `unused_group` or `upgrade_open`.
+    /// `leader_zone_empty`, `spare_nodes`, `unused_group`, `upgrade_open` or `removed_seed`.
     pub code: String,
     /// What the operator should know.
     pub message: String,
@@ -70,6 +71,7 @@ pub fn notices(report: &Report) -> Vec<Notice> {
         .chain(nearly_full.map(|(name, usage)| notice("quota", &usage.describe(name))))
         .chain(placement::notices(report))
         .chain(upgrade::notice(report))
+        .chain(report.configuration_notices.iter().cloned())
         .collect()
 }
 

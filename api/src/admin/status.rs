@@ -122,6 +122,9 @@ pub struct Diagnostics {
     pub encrypts_backups: bool,
     /// The cluster's zones and dedicated groups.
     pub placement: PlacementStatus,
+    /// The node's seeds that name a removed node.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub removed_seeds: BTreeSet<String>,
     /// The node's `node.zone`, whether or not the cluster has recorded it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,

@@ -219,6 +219,20 @@ impl Cluster {
         !view.peers.is_empty() && !view.peers.values().any(|peer| seeds.contains_key(&peer.name))
     }
 
+    /// Returns this node's seeds whose node was removed, and has not joined again.
+    pub(crate) fn removed_seeds(&self) -> BTreeSet<String> {
+        let topology = self.topology();
+        let seeds = self.peers.seeds();
+        let mut names: BTreeSet<_> =
+            topology.nodes.values().map(|node| node.member.name.clone()).collect();
+        names.retain(|name| seeds.contains_key(name));
+
+        for (_, member) in topology.members() {
+            names.remove(&member.name);
+        }
+        names
+    }
+
     /// Returns the route to a group, for one attempt of a request.
     pub fn access(&self, group: GroupId) -> Result<Access, Unavailable> {
         let view = self.view.borrow();

@@ -102,6 +102,7 @@ impl Node {
         }
 
         diagnostics.obsolete_nodes = cluster.obsolete();
+        diagnostics.removed_seeds = cluster.removed_seeds();
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::Notice;
 use super::auth::auth_warnings;
 use super::endpoints::{Endpoint, EndpointResponse, cluster_of_most, endpoint};
 use super::quorum::spare_voters;
@@ -78,6 +79,9 @@ pub struct Report {
     /// Warnings about damage that nodes have found in the last 24 hours.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repair_warnings: Vec<String>,
+    /// Warnings about the nodes' settings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub configuration_notices: Vec<Notice>,
     /// The usage of each collection that has a quota, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<String, QuotaUsage>,
@@ -216,6 +220,7 @@ impl Report {
         report.add_placement(&responses);
         report.add_upgrade(&responses);
         report.add_divergence(&responses);
+        report.add_configuration(&responses);
         report.add_diagnostics(responses.into_iter().map(|response| response.diagnostics));
         report
     }

@@ -12,7 +12,7 @@ use crate::context::Connection;
 use crate::error::CommandError;
 use crate::flags::OutputFormat;
 use crate::output::Output;
-use crate::table::{Table, comma_list, or_dash};
+use crate::table::{Table, comma_list, escape_field, or_dash};
 
 /// List, drain, undrain or remove nodes.
 #[derive(Debug, Subcommand)]
@@ -101,8 +101,27 @@ pub(super) async fn run(
         NodeCommand::Scale(command) => scale::run(connection, command).await,
         NodeCommand::Drain(args) => admin::execute(connection, args, &args.flags).await,
         NodeCommand::Undrain(args) => admin::execute(connection, args, &args.flags).await,
-        NodeCommand::Remove(args) => admin::execute(connection, args, &args.flags).await,
+        NodeCommand::Remove(args) => remove(connection, args).await,
     }
+}
+
+/// Removes a node, and names the files that still list it. `rdb dev` edits its own.
+async fn remove(connection: &Connection, args: &RemoveNodeArgs) -> Result<Output, CommandError> {
+    let mut output = admin::execute(connection, args, &args.flags).await?;
+    if connection.is_dev {
+        return Ok(output);
+    }
+
+    let name = escape_field(&args.name);
+    let files = format!(
+        "note: unless {name} joins again, delete it from these files after its removal:\n  \
+         on every node, peer.seeds or peer.seeds_file, and any cluster.initial_members and \
+         https.advertised (/etc/rdb/node.toml), or a restore waits for it\n  \
+         on every proxy, the gateway's --nodes-file (/etc/rdb/servers), and the haproxy.cfg that \
+         is generated from it"
+    );
+    output.note = Some(Vec::from_iter(output.note.into_iter().chain([files])).join("\n"));
+    Ok(output)
 }
 
 impl AdminCommand for DrainArgs {

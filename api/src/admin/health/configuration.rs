@@ -1,0 +1,42 @@
+//! Warns of settings that work today, but not at the next start or restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Notice;
+use super::endpoints::EndpointResponse;
+use super::report::Report;
+use crate::status::Diagnostics;
+
+impl Report {
+    /// Adds what the members report about their configuration.
+    pub(super) fn add_configuration(&mut self, responses: &[EndpointResponse]) {
+        // Nodes usually share their settings, so each warning is given once, with all its nodes.
+        let mut warned = BTreeMap::<_, BTreeSet<&str>>::new();
+        for (endpoint, response) in self.endpoints.iter().zip(responses) {
+            let is_member = !endpoint.removed && endpoint.cluster_id == self.cluster_id;
+            let Some(node) = endpoint.node.as_deref().filter(|_| is_member) else { continue };
+            for warning in warnings(&response.diagnostics) {
+                warned.entry(warning).or_default().insert(node);
+            }
+        }
+
+        let notices = warned.into_iter().map(|((code, text), nodes)| Notice {
+            code: code.to_owned(),
+            message: format!("{}: {text}", Vec::from_iter(nodes).join(", ")),
+        });
+        self.configuration_notices = notices.collect();
+    }
+}
+
+/// Returns the code and the text of each warning about one node.
+fn warnings(node: &Diagnostics) -> Vec<(&'static str, String)> {
+    let mut warnings = Vec::new();
+    for name in &node.removed_seeds {
+        let text = format!(
+            "the seeds name the removed node {name}, for which a restore would wait; delete it \
+             from peer.seeds or peer.seeds_file"
+        );
+        warnings.push(("removed_seed", text));
+    }
+    warnings
+}
