@@ -135,7 +135,8 @@ pub fn decide(
         .collect();
     if !silent.is_empty() {
         return Next::Wait(format!(
-            "a cluster is bootstrapped when all {} expected nodes respond; no response yet from {}",
+            "a cluster is bootstrapped when all {} expected nodes respond; no response yet from \
+             {}. Start them; if one is gone for good, delete it from peer.seeds on every node",
             addresses.len(),
             silent.join(", ")
         ));

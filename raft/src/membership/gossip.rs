@@ -243,7 +243,9 @@ pub(super) fn reason_to_wait(
     let groups = topology.groups.values().filter(|group| group.size.is_none());
     let mut voters = groups.flat_map(|group| [&group.voters, &group.settled_voters]);
     if !voters.any(|voters| majority::agrees(slice::from_ref(voters), knows)) {
-        return Some("waiting for a majority of the voters to record this start".to_owned());
+        let why = "waiting for a majority of the voters to record this start; start the other \
+                   nodes, and check that they can reach this one";
+        return Some(why.to_owned());
     }
 
     if confirmers().next().is_some() {

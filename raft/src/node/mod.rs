@@ -96,6 +96,8 @@ pub struct Node {
     /// Finds the group that a message is for.
     pub groups: Arc<GroupRegistry>,
     pub(crate) reason: watch::Sender<String>,
+    /// When the reason was last logged. Held while it is compared and replaced.
+    reason_logged_at: Mutex<tokio::time::Instant>,
     /// Groups that have not caught up since the start.
     pub(crate) behind: Mutex<BTreeSet<GroupId>>,
     /// The replicas that stay closed until their state is replaced. Held only for one change.
@@ -154,6 +156,7 @@ impl Node {
             checked_ms: watch::Sender::default(),
             groups: Arc::default(),
             reason: watch::Sender::new("starting".to_owned()),
+            reason_logged_at: Mutex::new(tokio::time::Instant::now()),
             behind: Mutex::default(),
             closed_states: Mutex::default(),
             lost_writes: Mutex::default(),
@@ -235,15 +238,25 @@ impl Node {
         self.peers.set_seeds(seeds);
     }
 
-    /// Sets the reason that the status gives for not being ready, and logs it if it has changed.
-    /// Errors in connecting to other nodes are appended, because they are the likely cause.
+    /// Sets the reason that the status gives for not being ready. It is logged if it has changed,
+    /// and as a warning while it lasts. Errors in connecting to other nodes are appended, because
+    /// they are the likely cause.
     pub(crate) fn waits_for(&self, mut why: String) {
+        const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+
         for (name, error) in self.dial_errors() {
             why += &format!("; {name}: {error}");
         }
+
+        let now = tokio::time::Instant::now();
+        let mut logged_at = self.reason_logged_at.lock();
         if *self.reason.borrow() != why {
             tracing::info!("{why}");
             self.reason.send_replace(why);
+            *logged_at = now;
+        } else if now - *logged_at >= REMINDER_INTERVAL {
+            tracing::warn!("still not ready: {why}");
+            *logged_at = now;
         }
     }
 
