@@ -20,8 +20,8 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["snapshot save", "save", "bgsave"], "use `rdbctl backup FILE`"),
     (&["snapshot status", "snapshot inspect"], "use `rdbctl backup verify FILE`"),
     (
-        &["snapshot restore", "backup restore", "restore"],
-        "use `rdb restore FILE` for a backup, or `rdbctl import FILE` for a snapshot of etcd",
+        &["snapshot restore", "backup restore", "backups restore", "restore"],
+        "use `rdb restore FILE` for a cluster, or `rdbctl collections restore` for a collection",
     ),
     (&["compact", "compaction"], "use `rdbctl collections compact COLLECTION REVISION`"),
     (&["lease keep-alive"], "use `rdbctl lease renew COLLECTION ID --forever`"),

@@ -1,35 +1,31 @@
-//! `rdbctl backup`: downloads a consistent backup into a file or S3, and verifies a backup.
+//! `rdbctl backup`: downloads a consistent backup into a file or S3.
 
 mod destination;
 mod encryption;
 mod reserve;
 mod s3;
 
-use std::fmt::Display;
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use api::auth::audit::time_text;
 use api::backup::{Backup, BackupId};
-use archive::{Encryptor, Identities, Input, Location, Recipient, S3Options};
+use archive::{Encryptor, Location, Recipient, S3Options};
 use backup::{Download, DownloadError, Summary, Writer};
 use bytes::Bytes;
-use clap::{Args, Subcommand};
-use cli::backup::{S3Args, SourceArgs, is_stream};
+use clap::Args;
+use cli::backup::S3Args;
 use client::Client;
-use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::backup_source::{BackupSource, unusable};
+use super::backups::verify::shown;
+use super::backups::{self, BackupsCommand};
 use crate::context::{Connection, Context};
-use crate::error::{CommandError, failed, read_error, usage};
+use crate::error::{CommandError, failed, read_error};
 use crate::exit::Exit;
-use crate::flags::OutputFormat;
-use crate::input;
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::signals::interrupt;
@@ -49,11 +45,11 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
   rdbctl backup verify night.backup
 
 A backup contains every row and the access control data, so encrypt it or keep it private.
-`rdb restore` bootstraps a cluster from it. For scheduled backups, see `rdbctl backups`.")]
+`rdb restore` bootstraps a cluster from it. For a file named like a command, write ./NAME.")]
 #[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub(super) struct BackupArgs {
     /// Output file, a directory for a file named after the current time, `s3://BUCKET/PREFIX`, or
-    /// `-` for stdout.
+    /// `-` for stdout. An existing file is replaced only if it is a backup.
     #[arg(value_name = "FILE", required = true)]
     to: Option<PathBuf>,
     #[command(flatten)]
@@ -62,32 +58,17 @@ pub(super) struct BackupArgs {
     s3: S3Args,
     /// The subcommand to run instead of taking a backup.
     #[command(subcommand)]
-    command: Option<BackupCommand>,
-}
-
-/// The subcommands of `backup`.
-#[derive(Debug, Subcommand)]
-enum BackupCommand {
-    /// Check a whole backup, and print a summary of it or the error.
-    #[command(after_help = "Examples:
-  rdbctl backup verify night.backup -o json
-  rdbctl backup verify s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt")]
-    Verify {
-        /// A backup file or S3 object, a directory or `s3://BUCKET/PREFIX`, or `-` for stdin.
-        source: PathBuf,
-        #[command(flatten)]
-        args: Box<SourceArgs>,
-    },
+    command: Option<BackupsCommand>,
 }
 
 pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandError> {
-    if let Some(BackupCommand::Verify { source, args: mut flags }) = args.command {
-        // The S3 flags may also precede the subcommand.
-        flags.s3 = flags.s3.or(args.s3);
-        return verify(&context, &source, &flags);
+    if let Some(command) = args.command {
+        return backups::run(context, &command.with_s3(args.s3));
     }
-    let encryption = args.encryption.resolve()?;
+
     let to = args.to.unwrap_or_default();
+    destination::reject_verb(&to)?;
+    let encryption = args.encryption.resolve()?;
     let location = Location::from_path(&to)?;
     let connection = context.connect()?;
     block_on(async {
@@ -228,46 +209,6 @@ fn write(
     let summary = file.finish()?;
     encryptor.finish().map_err(backup::Error::Io)?;
     Ok(summary)
-}
-
-fn verify(context: &Context, source: &Path, args: &SourceArgs) -> Result<Output, CommandError> {
-    let verbosity = context.global.verbosity();
-    let (name, bytes) = if is_stream(source) {
-        (source.display().to_string(), open_stream(source, args)?)
-    } else {
-        let source = BackupSource::resolve(source, args, verbosity)?;
-        (source.to_string(), source.input()?)
-    };
-    let mut progress = output::progress(verbosity);
-    let report = |rows| progress.count(|| format!("checked {rows} rows"));
-    let summary = backup::verify(bytes, report).map_err(|error| unusable(&name, &error))?;
-    let format = context.format();
-    Ok(Output::raw_if_plain(shown(&summary, name, format), format))
-}
-
-fn open_stream(stream: &Path, args: &SourceArgs) -> Result<Input, CommandError> {
-    if args.has_selection() {
-        let message = "--at and --cluster choose among the backups of a destination".to_owned();
-        return Err(usage(message, "leave them out when the backup comes from a pipe"));
-    }
-    Ok(Identities::load(&args.identity)?.decrypt(input::open(stream)?)?)
-}
-
-fn shown(summary: &Summary, file: impl Display, format: OutputFormat) -> String {
-    let Summary { cluster, taken_ms, collections, rows, bytes, auth_enabled, .. } = summary;
-    match format {
-        OutputFormat::Json | OutputFormat::Ndjson => {
-            format!("{}\n", json!({"file": file.to_string(), "backup": summary}))
-        }
-        OutputFormat::Plain => format!("{file}\n"),
-        OutputFormat::Table => format!(
-            "{file}: {rows} rows ({}) in {collections} collections, auth {}\n\
-             cluster {cluster} as of {}\n",
-            cli::size::approximate(*bytes),
-            if *auth_enabled { "on" } else { "off" },
-            time_text(*taken_ms),
-        ),
-    }
 }
 
 fn write_error(error: backup::Error, to: &Path) -> CommandError {

@@ -20,6 +20,29 @@ use crate::signals;
 /// have expired.
 const STALE_AFTER: Duration = Duration::from_secs(3_600);
 
+/// Words that are meant as a command rather than as the name of a file.
+const VERBS: &[&str] = &[
+    "add", "check", "create", "del", "delete", "describe", "disable", "download", "enable",
+    "export", "get", "help", "import", "info", "inspect", "list", "load", "ls", "prune", "recover",
+    "remove", "restore", "rm", "run", "save", "schedule", "show", "start", "state", "stats",
+    "status", "stop", "take", "test", "validate", "verify",
+];
+
+/// Fails for a bare verb, whose file would be an unnoticed copy of all data.
+pub(super) fn reject_verb(to: &Path) -> Result<(), CommandError> {
+    let word = to.to_string_lossy();
+    if !VERBS.iter().any(|verb| verb.eq_ignore_ascii_case(&word)) {
+        return Ok(());
+    }
+    Err(usage(
+        format!("`backup {word}` is no command, and no backup was taken"),
+        &format!(
+            "the commands are `rdbctl backup FILE`, `backup status`, `backup list`, `backup \
+             verify` and `rdb restore FILE`; for a file of that name, write ./{word}"
+        ),
+    ))
+}
+
 /// Returns the file to write to, and its draft unless the destination is a stream.
 pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), CommandError> {
     if to == Path::new(STDIN) {

@@ -28,7 +28,7 @@ pub(crate) struct ListArgs {
     #[arg(long, value_name = "ID", value_parser = parse_cluster)]
     cluster: Option<ClusterId>,
     #[command(flatten)]
-    s3: S3Args,
+    pub(super) s3: S3Args,
 }
 
 pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<Output, CommandError> {
