@@ -39,6 +39,7 @@ mod idempotency;
 mod input;
 mod missing;
 mod output;
+mod overwrite;
 mod refresh;
 mod reports;
 mod row_writer;

@@ -248,6 +248,11 @@ impl Format {
         }
     }
 
+    /// Whether a file that starts with these bytes is an export, in any format.
+    pub fn is_export(start: &[u8]) -> bool {
+        [table::HEADER, json::START].iter().any(|known| start.starts_with(known.as_bytes()))
+    }
+
     /// Appends one row with its line end. CSV has no columns for the row's lifetime.
     pub fn write(self, to: &mut Vec<u8>, collection: &str, row: ExportRow<'_>) {
         let ExportRow { key, value, .. } = row;

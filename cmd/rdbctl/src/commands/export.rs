@@ -22,6 +22,7 @@ use crate::error::{CommandError, failed, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
+use crate::overwrite;
 use crate::runtime::blocking;
 use crate::signals::interrupt;
 
@@ -39,7 +40,7 @@ pub(super) struct ExportArgs {
     /// Collections to export [default: all].
     #[arg(value_name = "COLLECTION")]
     collections: Vec<String>,
-    /// Output file [default: stdout].
+    /// Output file. An existing one is replaced only if it is an export [default: stdout].
     #[arg(short, long)]
     file: Option<PathBuf>,
     /// File format [default: csv if the file name ends in .csv, otherwise jsonl].
@@ -71,6 +72,11 @@ pub(super) async fn run(
     connection: &Connection,
     args: &ExportArgs,
 ) -> Result<Output, CommandError> {
+    // `--resume` makes its own, stricter check.
+    if let Some(file) = args.file.as_deref().filter(|_| !args.resume) {
+        overwrite::check(file, "an export", Format::is_export)?;
+    }
+
     let ending = args.file.as_deref().and_then(Path::extension);
     let is_csv = ending.is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
     let mut job = ExportRun {

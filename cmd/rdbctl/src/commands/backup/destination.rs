@@ -13,6 +13,7 @@ use cli::backup::is_stream;
 use super::write_error;
 use crate::error::{CommandError, usage};
 use crate::input::STDIN;
+use crate::overwrite;
 use crate::runtime::blocking;
 use crate::signals;
 
@@ -59,8 +60,14 @@ pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), CommandErro
         let stream = blocking(move || File::options().write(true).open(path)).await;
         return Ok((stream.map_err(io_error(to))?, None));
     }
+    overwrite::check(to, "a backup", is_backup)?;
     let draft = create_draft(to).map_err(io_error(to))?;
     Ok((draft.file().try_clone().map_err(io_error(to))?, Some(draft)))
+}
+
+/// Whether a file starts like a backup. An encrypted one shows only that it is encrypted.
+fn is_backup(start: &[u8]) -> bool {
+    start.starts_with(b"age-encryption.org/") || backup::has_signature(start)
 }
 
 fn create_draft(to: &Path) -> io::Result<Draft> {
