@@ -6,7 +6,7 @@ use api::limits::COLLECTION_NAME_BYTES_MAX;
 use api::wire::etcd::DEFAULT_STORE;
 
 use crate::config::setting::{HTTPS_ALSO_LISTEN, HTTPS_LISTEN, PEER_LISTEN};
-use crate::config::{Https, Peer};
+use crate::config::{Https, Peer, value};
 
 /// The listeners that serve only etcd's API.
 #[derive(Clone, Debug)]
@@ -65,8 +65,7 @@ fn parse(entry: &str, has_tls: bool, allows_plaintext: bool) -> Result<Listener,
         return Err("omit https://; a listener without http:// uses the client port's TLS".into());
     }
     let plain = url.strip_prefix("http://");
-    let address =
-        plain.unwrap_or(url).parse::<SocketAddr>().ok().filter(|address| address.port() != 0);
+    let address = value::address(plain.unwrap_or(url)).filter(|address| address.port() != 0);
     let address = address.ok_or(
         "expected [COLLECTION=][http://]IP:PORT with a port from 1 to 65535, such as \
          0.0.0.0:2379 or events=http://127.0.0.1:2381",

@@ -80,7 +80,7 @@ impl Value {
             Kind::Text => Self::Text(text.to_owned()),
             Kind::Path if text.is_empty() => return Err("a path cannot be empty".to_owned()),
             Kind::Path => Self::Path(PathBuf::from(text)),
-            Kind::Address => Self::Address(text.parse().map_err(|_| {
+            Kind::Address => Self::Address(address(text).ok_or_else(|| {
                 format!("`{text}` is not an IP address and port, such as 0.0.0.0:8080")
             })?),
             Kind::Duration => Self::Duration(duration(text)?),
@@ -243,6 +243,18 @@ fn without_secret<T: FromStr<Err = archive::Error>>(text: &str) -> Result<T, Str
     T::from_str(text).map_err(|error| error.to_string())
 }
 
+/// Parses an address to listen on. `:PORT` means `0.0.0.0:PORT`, and `localhost` `127.0.0.1`. Other
+/// names are not looked up, because a node must start while DNS is down.
+pub(crate) fn address(text: &str) -> Option<SocketAddr> {
+    let (host, port) = text.rsplit_once(':')?;
+    let ip = match host {
+        "" => "0.0.0.0",
+        _ if host.eq_ignore_ascii_case("localhost") => "127.0.0.1",
+        _ => host,
+    };
+    format!("{ip}:{port}").parse().ok()
+}
+
 /// Parses a count. The maximum is `i64::MAX`, the largest integer that TOML can represent.
 fn count(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| i64::try_from(*number).is_ok());
@@ -257,7 +269,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 
 fn size(text: &str) -> Result<u64, String> {
     cli::size::parse(text)
-        .ok_or_else(|| format!("`{text}` is not a size such as 512B, 64KiB, 64MiB or 1GiB"))
+        .ok_or_else(|| format!("`{text}` is not a size such as 512B, 64MiB, 1.5Gi or 4GB"))
 }
 
 #[cfg(test)]
@@ -281,11 +293,20 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_binary_units() {
+    fn sizes_have_units() {
         assert_eq!(reads(Kind::Size, "64MiB"), Some(Value::Size(64 << 20)));
         assert_eq!(reads(Kind::Size, "0B"), Some(Value::Size(0)));
-        for wrong in ["64", "64MB", "64mib", "18446744073709551615KiB"] {
+        for wrong in ["64", "18446744073709551615KiB"] {
             assert_eq!(reads(Kind::Size, wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn an_address_may_omit_its_host_or_name_localhost() {
+        assert_eq!(address(":8080"), "0.0.0.0:8080".parse().ok());
+        assert_eq!(address("localhost:8080"), "127.0.0.1:8080".parse().ok());
+        for wrong in ["8080", ":", "localhost", "db1.example:8080", "::1:8080"] {
+            assert_eq!(address(wrong), None, "{wrong}");
         }
     }
 

@@ -183,7 +183,7 @@ fn etcd_listeners_have_a_collection_an_address_and_tls() {
 fn invalid_etcd_listeners_are_rejected_with_a_remedy() {
     let long = format!("'{}=0.0.0.0:2379'", "n".repeat(limits::COLLECTION_NAME_BYTES_MAX + 1));
     for (entries, remedy) in [
-        ("'localhost:2379'", "expected [COLLECTION=][http://]IP:PORT"),
+        ("'db1.example:2379'", "expected [COLLECTION=][http://]IP:PORT"),
         ("'127.0.0.1:0'", "a port from 1 to 65535"),
         ("'https://0.0.0.0:2379'", "omit https://"),
         ("'http://0.0.0.0:2379'", "listen on 127.0.0.1, or omit http://"),
