@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli::backup::SourceArgs;
 use tokio::signal::unix::SignalKind;
 
@@ -228,8 +228,11 @@ struct RebuildArgs {
 
 /// Parses the command line of this process and runs the subcommand.
 pub fn run() -> Exit {
-    let cli = match Cli::try_parse() {
-        Ok(cli) => cli,
+    let parsed = Cli::command()
+        .try_get_matches()
+        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let (cli, matches) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) if error.use_stderr() => {
             output::diagnostic(error.render());
             return Exit::Usage;
@@ -239,6 +242,8 @@ pub fn run() -> Exit {
             return Exit::Success;
         }
     };
+    cli::tilde::warnings(&matches).iter().for_each(output::warning);
+
     let result = execute(cli.command);
     crate::log_queue::flush();
     result.unwrap_or_else(|failure| {
@@ -345,10 +350,15 @@ fn configure(flags: Flags) -> Result<Config, Failure> {
 
 fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
     let (merged, mut warnings) = config::merged(flags)?;
-    let (mut config, more) = config::check::config(&merged)?;
-    config::check::files(&config)?;
-    config.node.seeds = config.peer.seeds.read()?;
-    warnings.extend(more);
+    let loaded = config::check::config(&merged).and_then(|(mut config, more)| {
+        warnings.extend(more);
+        config::check::files(&config)?;
+        config.node.seeds = config.peer.seeds.read()?;
+        Ok(config)
+    });
+
+    // A warning may be the cause of an error.
+    let config = loaded.inspect_err(|_| warnings.iter().for_each(output::warning))?;
     Ok((config, warnings))
 }
 

@@ -111,13 +111,13 @@ pub enum LogFormat {
 pub struct Problems(pub Vec<String>);
 
 /// Merges the flags with the file and the environment. Also returns warnings about variables
-/// that look misspelled.
+/// that look misspelled, and about paths.
 pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
     let environment: BTreeMap<String, String> =
         std::env::vars().filter(|(name, _)| name.starts_with("RDB_")).collect();
     let path = flags.file.or_else(|| environment.get(flags::FILE_VARIABLE).map(PathBuf::from));
     let file = path.map(read).transpose()?;
-    let warnings = environment
+    let mut warnings: Vec<_> = environment
         .keys()
         .filter(|name| *name != flags::FILE_VARIABLE)
         .filter(|name| !setting::ALL.iter().any(|setting| setting.variable() == **name))
@@ -127,6 +127,7 @@ pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
         })
         .collect();
     let merged = Merged::from_sources(&Sources { flags: flags.given, environment, file })?;
+    warnings.extend(merged.path_warnings());
     Ok((merged, warnings))
 }
 

@@ -29,6 +29,10 @@ pub fn run() -> Exit {
         Err(error) => return print_usage(&root, error),
     };
 
+    for warning in cli::tilde::warnings(&matches) {
+        output::note(format_args!("warning: {warning}"));
+    }
+
     let verbosity = cli.global.verbosity();
     if let Some(error) = hints::redis_set_error(&root, &arguments(), &matches) {
         return finish(Err(error), verbosity);

@@ -5,7 +5,7 @@
 //! * [`table`] aligns columns, and [`terminal`] escapes control characters.
 //! * [`exit`] has the exit codes.
 //! * [`progress`] reports the progress of a long operation.
-//! * [`optimization`] says when a build is slow.
+//! * [`optimization`] says when a build is slow, and [`tilde`] when a path is not what it seems.
 //!
 //! Only [`backup`] does I/O. Each program checks its own bounds and has its own error messages.
 
@@ -17,4 +17,5 @@ pub mod progress;
 pub mod size;
 pub mod table;
 pub mod terminal;
+pub mod tilde;
 mod units;

@@ -85,6 +85,18 @@ impl Merged {
         self.values.get(&setting.name()).map(|(_, origin)| origin)
     }
 
+    /// Returns a warning for each path that was written with a leading `~`.
+    pub(super) fn path_warnings(&self) -> impl Iterator<Item = String> {
+        self.values.iter().filter_map(|(name, (value, origin))| {
+            let Value::Path(path) = value else { return None };
+            let written = match origin {
+                Origin::File(file) => path.strip_prefix(file.parent()?).ok()?,
+                _ => path,
+            };
+            Some(format!("{name}: {}", cli::tilde::warning(written)?))
+        })
+    }
+
     /// Stores a parsed value, or returns the message for one that did not parse.
     fn set(
         &mut self,
@@ -214,6 +226,16 @@ mod tests {
         sources.flags = pairs(&[("https-cert", "certs/b.crt")]);
         let merged = Merged::from_sources(&sources).unwrap();
         assert_eq!(merged.value(&HTTPS_CERT), Some(&Value::Path("certs/b.crt".into())));
+    }
+
+    #[test]
+    fn a_leading_tilde_names_a_folder_and_causes_a_warning() {
+        let sources = file("[node]\ndata_dir = '~/rdb'\n[https]\ncert = 'old/~a.crt'");
+        let merged = Merged::from_sources(&sources).unwrap();
+        assert_eq!(merged.value(&NODE_DATA_DIR), Some(&Value::Path("/etc/rdb/~/rdb".into())));
+
+        let warnings: Vec<_> = merged.path_warnings().collect();
+        assert!(matches!(&warnings[..], [only] if only.starts_with("node.data_dir: the ~ in")));
     }
 
     #[test]
