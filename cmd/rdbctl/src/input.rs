@@ -15,6 +15,7 @@ use clap::Args;
 use crate::error::{CommandError, usage};
 use crate::escape::unescape;
 use crate::exit::Exit;
+use crate::output;
 
 /// The argument that stands for stdin.
 pub(crate) const STDIN: &str = "-";
@@ -85,6 +86,13 @@ pub(crate) fn text(value: &[u8]) -> Result<&str, CommandError> {
         let hint = "--value, `find` and `scan --by value` take only text; address the row by key";
         usage(format!("the value is not valid UTF-8: {error}"), hint)
     })
+}
+
+/// Warns of a password that ends in whitespace, which its author probably cannot see.
+pub(crate) fn warn_of_trailing_spaces(password: &str) {
+    if password.ends_with(char::is_whitespace) {
+        output::note("warning: the password ends in spaces, which count as a part of it");
+    }
 }
 
 fn read(stdin: impl Read) -> Result<Vec<u8>, CommandError> {

@@ -13,6 +13,7 @@ use client::auth::{ListedUser, Password};
 use super::{change_error, objects, render_change};
 use crate::error::{CommandError, read_error, usage};
 use crate::flags::OutputFormat;
+use crate::input;
 use crate::table::Table;
 
 const HINT: &str = "type the password at the prompt, pipe it in, or use --password-file";
@@ -110,6 +111,7 @@ impl PasswordSource {
         };
         let text =
             text.map_err(|error| usage(format!("cannot read the password: {error}"), HINT))?;
+        input::warn_of_trailing_spaces(&text);
         Password::hash(&text).ok_or_else(|| {
             usage(format!("a password must be 1 to {PASSWORD_BYTES_MAX} bytes"), HINT)
         })
@@ -124,14 +126,15 @@ fn prompt() -> io::Result<String> {
     Ok(password)
 }
 
-/// Reads one line, without the byte order mark and the newline that editors add. Spaces stay.
+/// Reads one line, without the byte order mark and the blank lines that editors add. Spaces stay.
 fn only_line(source: impl Read) -> io::Result<String> {
     let text = io::read_to_string(source.take(2 * PASSWORD_BYTES_MAX as u64))?;
-    let line = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-    if line.contains('\n') {
+    let text = text.trim_start_matches('\u{feff}');
+    let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
+    if !rest.trim().is_empty() {
         return Err(io::Error::other("it has more than one line"));
     }
-    Ok(line.to_owned())
+    Ok(line.trim_end_matches('\r').to_owned())
 }
 
 fn users(all: &[ListedUser], format: OutputFormat) -> String {
@@ -148,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_password_file_has_one_line_whose_spaces_count() {
-        for text in [" a b ", " a b \n", "\u{feff} a b \r\n"] {
+        for text in [" a b ", " a b \n", " a b \n  \n", "\u{feff} a b \r\n"] {
             assert_eq!(only_line(text.as_bytes()).unwrap(), " a b ");
         }
         assert!(only_line(&b"a\nb\n"[..]).is_err());

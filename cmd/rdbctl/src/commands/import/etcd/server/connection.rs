@@ -238,6 +238,7 @@ fn credentials(flags: &EtcdFlags) -> Result<Option<AuthenticateRequest>, Command
         None => env::var(PASSWORD_VARIABLE)
             .map_err(|_| usage("--etcd-user needs a password".to_owned(), hint))?,
     };
+    crate::input::warn_of_trailing_spaces(&password);
     Ok(Some(AuthenticateRequest { name, password }))
 }
 
