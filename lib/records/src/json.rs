@@ -256,7 +256,9 @@ impl JsonReader<'_, '_> {
             (Jsonl, Shape::Consul, Place::List) => Err(ambiguous([Jsonl, Consul])),
             (Jsonl, ..)
             | (Etcd, _, Place::Kvs)
-            | (Consul, Shape::Consul | Shape::MaybeConsul, Place::List) => Ok(()),
+            | (Consul, Shape::Consul | Shape::LikeConsul | Shape::MaybeConsul, Place::List) => {
+                Ok(())
+            }
             (format, ..) => Err(format!(
                 "the input began as {}, but this object does not fit that format; \
                  choose the format of the whole input with --format",
@@ -277,7 +279,7 @@ impl JsonReader<'_, '_> {
             (Etcd, "more") if json == "true" => {
                 "the dump is incomplete, because etcd had more rows: take it without --limit"
             }
-            (Consul, "flags") if json != "0" => "Consul's flags are left out",
+            (Consul, "flags") if json.trim_matches('"') != "0" => "Consul's flags are left out",
             (Etcd, name) if ETCD_RESPONSE.contains(&name) || ETCD_ROW.contains(&name) => return,
             (Consul, name) if name == "flags" || CONSUL_API.contains(&name) => return,
             _ => &format!("the field {} is left out", quoted(name)),

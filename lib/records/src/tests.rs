@@ -185,6 +185,8 @@ fn the_json_formats_are_distinguished() {
         (etcd, Etcd, &["a=1", "b="][..]),
         (r#"{"header":{"revision":1}}"#, Etcd, &[]),
         (consul, Consul, &["a=1", "b="]),
+        (r#"[{"flags":0,"key":"a","value":"MQ=="}]"#, Consul, &["a=1"]),
+        (r#"[{"key":"a","flags":"0","value":"MQ=="}]"#, Consul, &["a=1"]),
         (r#"[{"Key":"a","Value":null,"Flags":0,"ModifyIndex":7}]"#, Consul, &["a="]),
         ("[]", Jsonl, &[]),
         (
@@ -207,11 +209,10 @@ fn the_json_formats_are_distinguished() {
 
 #[test]
 fn two_plausible_formats_fail_before_any_row_and_a_flag_chooses() {
-    let flags = r#"[{"key":"a","value":"MQ==","flags":0}]"#;
+    let flags = r#"[{"key":"a","value":"test","flags":0}]"#;
     let mixed = r#"[{"key":"a","flags":0,"value":"test"},{"key":"b","flags":0,"value":"!"}]"#;
     for (file, format, first) in [
-        (flags, "consul", "a=1"),
-        (flags, "jsonl", "a=MQ=="),
+        (flags, "jsonl", "a=test"),
         (mixed, "jsonl", "a=test"),
         (r#"{"key":"YQ==","mod_revision":2,"value":"MQ=="}"#, "etcd", "a=1"),
         (r#"{"kvs":[{"key":"YQ==","value":"MQ=="}]}"#, "etcd", "a=1"),

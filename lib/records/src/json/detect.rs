@@ -90,6 +90,7 @@ impl Outline {
         match (has(Shape::Consul), has(Shape::MaybeConsul), has(Shape::Row)) {
             (true, _, false) => Ok(Consul),
             (true, _, true) | (false, true, false) => Err([Jsonl, Consul]),
+            (false, false, false) if has(Shape::LikeConsul) => Ok(Consul),
             _ => Ok(Jsonl),
         }
     }

@@ -29,7 +29,9 @@ pub(super) enum Shape {
     Row,
     /// Exactly what Consul writes.
     Consul,
-    /// Consul's fields with a value that is valid base64, but not in Consul's order.
+    /// Consul's fields as another tool has rewritten them, with text in base64 as the value.
+    LikeConsul,
+    /// The same with other bytes. Any word of four letters is valid base64 too.
     MaybeConsul,
     /// A row out of an etcd response.
     Etcd,
@@ -111,25 +113,31 @@ impl Fields {
     }
 
     pub(super) fn shape(&self) -> Shape {
-        let is_base64 = |name| match self.json(name) {
-            Some(json) if json.starts_with('"') => {
-                text(json).is_ok_and(|text| STANDARD.decode(&*text.unwrap_or_default()).is_ok())
-            }
-            json => json == Some("null"),
-        };
-        if self.has("mod_revision") && !self.has("encoding") && is_base64("key") {
+        if self.has("mod_revision") && !self.has("encoding") && self.base64("key").is_some() {
             return Shape::Etcd;
         }
-        let has_flags = self.json("flags").is_some_and(|flags| flags.parse::<u64>().is_ok());
-        let has_others = || self.count_except(&[&CONSUL_EXPORT[..], &CONSUL_API].concat()) > 0;
-        if !has_flags || has_others() || !is_base64("value") {
+
+        let is_number = |text: &str| text.parse::<u64>().is_ok();
+        let has_flags = self.json("flags").is_some_and(|flags| is_number(flags.trim_matches('"')));
+        if !has_flags || self.count_except(&[&CONSUL_EXPORT[..], &CONSUL_API].concat()) > 0 {
             return Shape::Row;
         }
+        let Some(value) = self.base64("value") else { return Shape::Row };
+
         let names = self.known.iter().map(|(name, _)| *name);
-        if names.take(3).eq(CONSUL_EXPORT.into_iter().take(3)) || self.has("modifyindex") {
+        let is_in_order = names.take(3).eq(CONSUL_EXPORT.into_iter().take(3));
+        if self.json("flags").is_some_and(is_number) && (is_in_order || self.has("modifyindex")) {
             Shape::Consul
+        } else if str::from_utf8(&value).is_ok() {
+            Shape::LikeConsul
         } else {
             Shape::MaybeConsul
         }
+    }
+
+    /// Decodes a field that is a string in base64, or null.
+    fn base64(&self, name: &str) -> Option<Vec<u8>> {
+        let json = self.json(name).filter(|json| json.starts_with('"') || *json == "null")?;
+        STANDARD.decode(&*text(json).ok()?.unwrap_or_default()).ok()
     }
 }
