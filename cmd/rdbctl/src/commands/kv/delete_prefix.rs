@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::confirm::confirm;
 use crate::connect::stream;
 use crate::context::Connection;
-use crate::error::{CommandError, RequestKind, failed};
+use crate::error::{CommandError, RequestKind, failed, with_state};
 use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::missing;
@@ -48,6 +48,8 @@ struct Deletion<'a> {
     prefix: &'a [u8],
     progress: Progress,
     deleted: u64,
+    /// The first and the last revision that has deleted rows of an ordered collection.
+    revisions: Option<[u64; 2]>,
     /// The number of rows at the start, if it is known.
     total: Option<u64>,
     /// The number of rows in the next step.
@@ -75,6 +77,7 @@ pub(super) async fn run(
         prefix,
         progress: output::progress(global.verbosity()),
         deleted: 0,
+        revisions: None,
         total: None,
         step_rows: STEP_ROWS_FIRST,
         fastest_step: Duration::MAX,
@@ -93,17 +96,21 @@ pub(super) async fn run(
     };
 
     let deleted = deletion.deleted;
+    let how_to_undo = deletion.revisions.map(|[first, last]| {
+        let range = if first == last { first.to_string() } else { format!("{first}-{last}") };
+        format!("`rdbctl undo` with --revision {range} and the same --prefix brings the rows back")
+    });
     if let Err(mut error) = result {
         if deleted > 0 {
             error.message =
                 format!("stopped after at least {deleted} deleted rows: {}", error.message);
         }
-        return Err(error);
+        return Err(how_to_undo.iter().fold(error, |error, hint| with_state(error, hint)));
     }
 
     let note = match deleted {
         0 => missing::note(&connection, collection).await,
-        _ => None,
+        _ => how_to_undo.map(|hint| format!("note: {hint}")),
     };
     let text = match global.output {
         Some(OutputFormat::Json | OutputFormat::Ndjson) => {
@@ -166,9 +173,15 @@ impl Deletion<'_> {
         }
     }
 
-    async fn transact(&self, op: Op) -> Result<Option<OpResult>, Error> {
+    /// Runs one operation, and records its revision if it may have deleted rows.
+    async fn transact(&mut self, op: Op) -> Result<Option<OpResult>, Error> {
         let outcome = self.client.txn(self.collection, &Txn::new().then(op)).await?;
-        Ok(outcome.results.and_then(|mut results| results.pop()))
+        let result = outcome.results.and_then(|mut results| results.pop());
+        if matches!(result, None | Some(OpResult::Deleted { rows: 1.., .. })) {
+            let first = self.revisions.map_or(outcome.revision, |[first, _]| first);
+            self.revisions = Some([first, outcome.revision]);
+        }
+        Ok(result)
     }
 
     /// Deletes one page of keys in each step, because a hashed collection has no transactions.
