@@ -130,7 +130,7 @@ pub(crate) fn parse_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
     };
     let problem = serde_json::from_slice(body).unwrap_or_else(|_| Problem {
         code: "http_error".to_owned(),
-        detail: format!("HTTP {status}"),
+        detail: plain_detail(body).unwrap_or_else(|| format!("HTTP {status}")),
         retryable: status.is_server_error(),
     });
     let is_busy = status == StatusCode::TOO_MANY_REQUESTS;
@@ -142,6 +142,14 @@ pub(crate) fn parse_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
     let seconds: Option<u32> = seconds.filter(|_| code == RATE_LIMITED);
     let retry_after = seconds.map(|seconds| Duration::from_secs(seconds.into()));
     Failed { trouble, status: status.as_u16(), code, message, retry_after }
+}
+
+/// Returns an error's body if that is one short sentence, like the one for HTTP on a TLS port.
+fn plain_detail(body: &[u8]) -> Option<String> {
+    const BYTES_MAX: usize = 200;
+    let text = str::from_utf8(body).ok()?.trim();
+    let is_sentence = text.starts_with(char::is_alphabetic) && !text.contains(char::is_control);
+    (is_sentence && text.len() <= BYTES_MAX).then(|| text.to_owned())
 }
 
 pub(crate) fn transport_failure(error: &reqwest::Error) -> Failed {

@@ -55,6 +55,9 @@ impl CommandError {
                 let version = present.as_ref().map(|row| row.version.unwrap_or(0));
                 (Exit::Conflict, conflict_hint(version))
             }
+            Error::Rejected { message, .. } if message.starts_with("plain HTTP on a TLS port") => {
+                (Exit::Usage, "write the endpoint with https://, or without a scheme".to_owned())
+            }
             Error::Rejected { status, code, .. } => rejected(*status, code),
             Error::NotApplied { code, message } => not_applied(code, message),
             Error::Unknown { code, .. } if code == "lifetime_ignored" => (
@@ -269,6 +272,10 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
 
 fn not_applied(code: &str, message: &str) -> (Exit, String) {
     let (exit, hint) = match code {
+        "unreachable" if message.contains("not valid for name") => (
+            Exit::Unreachable,
+            "connect by a name that is in the server's certificate, or reissue it with this one",
+        ),
         "unreachable" if is_certificate_error(message) => (
             Exit::Unreachable,
             "set --cacert or RDBCTL_CACERT to the cluster's CA certificate; \
