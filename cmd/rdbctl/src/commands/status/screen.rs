@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use api::GroupId;
 use api::auth::audit::time_text;
 use api::health::{ClusterProblem, GroupHealth, NodeHealth, Notice, Report, notices, summary};
 use client::bulk::NodeBackups;
@@ -102,8 +103,8 @@ fn cluster_line(report: &Report) -> String {
     };
     let shards: usize = report.groups.iter().map(|group| group.shards).sum();
     let nodes = report.nodes.len();
-    let groups = report.groups.len();
-    format!("cluster {id}: {nodes} nodes, {groups} groups, {shards} shards")
+    let groups = report.groups.iter().filter(|group| group.gid != GroupId::META.0).count();
+    format!("cluster {id}: {nodes} nodes, {groups} data groups, {shards} shards")
 }
 
 fn backup_line(node: &NodeBackups) -> String {

@@ -97,7 +97,7 @@ fn a_healthy_cluster_is_one_screen() {
         seen(status("c", &NAMES, 99)),
     ];
     let expected = "\
-cluster c1: 3 nodes, 2 groups, 1024 shards
+cluster c1: 3 nodes, 1 data groups, 1024 shards
 healthy; tolerates the loss of 1 more node
 
 NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
@@ -116,7 +116,7 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
 fn a_node_that_is_gone_is_the_first_thing_one_reads() {
     let rest = [seen(status("a", &["b"], 99)), seen(status("b", &["a"], 99)), silent("c")];
     let expected = "\
-cluster c1: 3 nodes, 2 groups, 1024 shards
+cluster c1: 3 nodes, 1 data groups, 1024 shards
 3 problems; tolerates no further loss
 
 NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
@@ -354,7 +354,7 @@ fn two_clusters_are_not_mixed() {
 fn a_cluster_that_is_not_bootstrapped_is_a_problem() {
     let empty = Status { node: "a".to_owned(), ..Status::default() };
     let text = shown(&[seen(empty)], OutputFormat::Table);
-    let start = "cluster (none): 1 nodes, 0 groups, 0 shards\nunavailable: no responding node";
+    let start = "cluster (none): 1 nodes, 0 data groups, 0 shards\nunavailable: no responding node";
     assert!(text.starts_with(start), "{text}");
     assert!(
         text.contains("problem: none of the responding nodes is part of a cluster yet\n"),
@@ -402,7 +402,7 @@ fn knowing(me: &str, overview: &Overview) -> Seen {
 fn a_spare_shows_all_groups_and_adds_no_tolerance() {
     let seen = [knowing("d", &overview())];
     let expected = "\
-cluster c1: 4 nodes, 2 groups, 1024 shards
+cluster c1: 4 nodes, 1 data groups, 1024 shards
 healthy; tolerates the loss of 1 more node
 
 NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1  STATE
