@@ -102,5 +102,5 @@ pub use log::Log;
 pub use options::Options;
 pub use reader::LogReader;
 pub use stop::Stop;
-pub use store::{LmdbStore, Store};
+pub use store::{JOURNAL_FILE, LmdbStore, Store};
 pub use wal::{Driver, Wal};

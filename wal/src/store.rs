@@ -22,7 +22,7 @@ use disk::{Fault, FileUsage};
 use crate::key::Key;
 
 pub use failing::{FailingStore, Failure};
-pub use lmdb::LmdbStore;
+pub use lmdb::{JOURNAL_FILE, LmdbStore};
 pub use memory::MemoryStore;
 
 /// A table of the environment.

@@ -14,7 +14,7 @@ use crate::dev::{self, DevArgs};
 use crate::exit::{CODES, Exit, Failure};
 use crate::gateway::{self, GatewayArgs};
 use crate::inspect::{self, InspectArgs};
-use crate::ownership::keep_owner;
+use crate::ownership::{keep_owner, other_owner};
 use crate::pause::{self, PauseArgs};
 use crate::recover::{self, RecoverArgs};
 use crate::{node, output, rebuild, restore, scratch, signals, telemetry};
@@ -258,7 +258,7 @@ fn execute(command: Command) -> Result<Exit, Failure> {
     signals::start(hangup.as_slice())?;
 
     match command {
-        Command::Node(flags) => Ok(node::run(configure(flags)?, None)),
+        Command::Node(flags) => keep_owner(configure(flags)?, |config| Ok(run_node(config))),
         Command::Dev { args, command: None } => dev::run(&args),
         Command::Dev { args, command: Some(_) } if args.has_startup_options() => {
             Err(Failure::usage("--data-dir is the only `rdb dev` option that this command accepts"))
@@ -307,6 +307,16 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         Command::CleanUp { file } => Ok(scratch::clean_up(&file)),
         Command::Version => print(&format!("rdb {}\n", env!("CARGO_PKG_VERSION"))),
     }
+}
+
+fn run_node(config: Config) -> Exit {
+    if other_owner(&config.node.data).is_some() {
+        tracing::warn!(
+            "this node runs as root in another user's data directory, whose files that user gets \
+             back only after a clean stop"
+        );
+    }
+    node::run(config, None)
 }
 
 fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {

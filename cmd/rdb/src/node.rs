@@ -1,5 +1,6 @@
 //! `rdb node`: starts one node, and runs it until a signal or a fatal error stops it.
 
+pub(crate) mod access;
 mod descriptors;
 pub(crate) mod down;
 mod renewal;
@@ -23,6 +24,7 @@ use server::{Server, Tls};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 
+use self::access::CHOWN;
 use crate::config::backup::Backup;
 use crate::config::etcd::{self, Etcd};
 use crate::config::{Config, Https};
@@ -87,13 +89,21 @@ pub(crate) fn run(mut config: Config, restore: Option<Restore>) -> Exit {
 
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
-        Self::new(exit_of_start(&error), error)
+        let exit = exit_of_start(&error);
+        match error.fault() {
+            Some(fault) if fault.is_denied() => Self::new(exit, format!("{error}; {CHOWN}")),
+            _ => Self::new(exit, error),
+        }
     }
 }
 
 /// Returns the exit code for a node that cannot start on its data directory.
 pub(crate) fn exit_of_start(error: &StartError) -> Exit {
-    if error.fault().is_some() { Exit::StorageFault } else { Exit::Refused }
+    match error.fault() {
+        Some(fault) if fault.is_denied() => Exit::Failure,
+        Some(_) => Exit::StorageFault,
+        None => Exit::Refused,
+    }
 }
 
 async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
@@ -335,6 +345,10 @@ fn exit_on_fatal(fatal: Fatal, stay_down: bool, started: Instant) {
             tracing::error!("restarting to recover: {what}");
             std::thread::sleep(restart::INTERVAL_MIN.saturating_sub(started.elapsed()));
             restart::exec()
+        }
+        Fatal::Denied(what) => {
+            tracing::error!("{what}; {CHOWN}");
+            Exit::Failure
         }
         Fatal::DiskFull { free_bytes } => {
             tracing::error!(

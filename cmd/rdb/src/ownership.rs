@@ -1,15 +1,19 @@
 //! Gives the files that root creates in a data directory to that directory's owner.
 //!
-//! An operator restores as root, and the service's user must then be able to start the node.
+//! An operator restores or tries a node as root, and the service's user must then be able to start
+//! it.
 
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
+use nix::unistd::Uid;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
+use crate::node::access;
+use crate::output;
 
 const ROOT: u32 = 0;
 
@@ -19,17 +23,22 @@ pub(crate) fn keep_owner(
     command: impl FnOnce(Config) -> Result<Exit, Failure>,
 ) -> Result<Exit, Failure> {
     let data = config.node.data.clone();
+    access::check(&data).map_err(|problem| Failure::new(Exit::Failure, problem))?;
     let result = command(config);
 
-    let handed_over = match data.metadata() {
-        Ok(owner) if owner.uid() != ROOT && rustix::process::geteuid().is_root() => {
-            hand_over_data(&data, &owner)
-        }
-        _ => Ok(()),
-    };
-    let exit = result?;
-    handed_over.map_err(Failure::cannot("give the files to the owner of the data directory"))?;
-    Ok(exit)
+    if let Some(owner) = other_owner(&data)
+        && let Err(error) = hand_over_data(&data, &owner)
+    {
+        let message = "cannot give the files to the owner of the data directory";
+        output::warning(format_args!("{message}: {error}; run `chown -R`"));
+    }
+    result
+}
+
+/// Returns the metadata of the data directory, if this process is root's and its owner is not.
+pub(crate) fn other_owner(data: &Path) -> Option<fs::Metadata> {
+    let owner = data.metadata().ok()?;
+    (owner.uid() != ROOT && Uid::effective().is_root()).then_some(owner)
 }
 
 /// The log and the states may be links to other disks. They count if they have the same owner.

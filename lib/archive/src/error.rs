@@ -78,7 +78,11 @@ impl From<io::Error> for Error {
             Io::StorageFull | Io::QuotaExceeded => ErrorKind::Full,
             _ => ErrorKind::Io,
         };
-        error.downcast::<Self>().unwrap_or_else(|error| Self::new(kind, error.to_string()))
+        let remedy = match error.kind() {
+            Io::ReadOnlyFilesystem => "; under systemd, the unit needs it in ReadWritePaths=",
+            _ => "",
+        };
+        error.downcast::<Self>().unwrap_or_else(|error| Self::new(kind, format!("{error}{remedy}")))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Opens, sizes, syncs and copies LMDB environments.
 
 mod replacement;
+mod tools;
 
 use std::fs;
 use std::io::{self, Read};
@@ -15,6 +16,7 @@ use crate::pages::{self, Summary, Sweep};
 use crate::{file, preload, read};
 
 pub use replacement::Replacement;
+pub use tools::is_held_by_tool;
 
 /// The name LMDB gives its data file.
 pub const DATA_FILE: &str = "data.mdb";

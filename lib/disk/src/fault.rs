@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use heed::MdbError;
-use nix::libc::EIO;
+use nix::libc::{EACCES, EIO};
 
 use crate::read;
 
@@ -143,6 +143,16 @@ impl Fault {
     /// Whether the disk is full, or a quota of its file system is used up.
     pub fn is_disk_full(&self) -> bool {
         matches!(&self.cause, Cause::Io(error) if means_full(error))
+    }
+
+    /// Whether the process lacks the permission for a file. That says nothing about the disk.
+    pub fn is_denied(&self) -> bool {
+        matches!(&self.cause, Cause::Io(error) if error.raw_os_error() == Some(EACCES))
+    }
+
+    /// Whether a program with another version of LMDB, such as `mdb_dump`, has the files open.
+    pub fn is_held_by_tool(&self) -> bool {
+        matches!(self.cause, Cause::Lmdb(heed::Error::Mdb(MdbError::VersionMismatch)))
     }
 
     /// Whether the disk or the environment's map is full.

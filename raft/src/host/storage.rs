@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use api::GroupId;
 use disk::Fault;
+use disk::environment::is_held_by_tool;
 use disk::machine::{self, Space};
 use space::Thresholds;
 
@@ -63,6 +64,12 @@ pub trait Storage: Send + Sync + 'static {
     /// [`Self::space`] does not.
     fn is_full(&self, _data: &Path) -> bool {
         false
+    }
+
+    /// Returns a folder under `data` that one of LMDB's tools has open. This process must not have
+    /// opened its data yet.
+    fn held_by_tool(&self, _data: &Path) -> Option<PathBuf> {
+        None
     }
 
     /// Returns what runs the log's writes.
@@ -167,6 +174,10 @@ impl Storage for MachineStorage {
 
     fn is_full(&self, data: &Path) -> bool {
         ["", LOG_FOLDER, STATE_FOLDER].iter().any(|name| disk::fault::is_full(&data.join(name)))
+    }
+
+    fn held_by_tool(&self, data: &Path) -> Option<PathBuf> {
+        environment_folders(data).into_iter().find(|folder| is_held_by_tool(folder))
     }
 }
 

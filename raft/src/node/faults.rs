@@ -112,6 +112,15 @@ impl Faults {
         if fault.is_disk_full() && self.options.on_disk_floor == OnDiskFloor::Wait {
             return Fatal::Restart(fault.to_string());
         }
+        if fault.is_held_by_tool() {
+            return Fatal::Restart(format!(
+                "{fault}; close the mdb_dump or other tool that has it"
+            ));
+        }
+        if fault.is_denied() {
+            return Fatal::Denied(fault.to_string());
+        }
+
         let Some(part) = self.repairable_part(fault) else {
             return Fatal::Fault(fault.to_string());
         };

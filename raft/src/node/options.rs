@@ -108,6 +108,8 @@ pub enum Fatal {
     Fault(String),
     /// Storage has failed in a way that the node's next start recovers from.
     Restart(String),
+    /// The process lacks the permission for one of its files.
+    Denied(String),
     /// The disk is full.
     DiskFull {
         /// The remaining free space.

@@ -15,6 +15,7 @@ mod verification;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -27,6 +28,7 @@ use state::MetaView;
 use self::opening::OpenError;
 use crate::campaign::{failover, idle, survey, transfer};
 use crate::group::view::{Cluster, View};
+use crate::host::storage::blocking;
 use crate::identity::Adopted;
 use crate::membership::{bootstrap, gossip};
 use crate::node::last_check::Phase;
@@ -124,6 +126,7 @@ impl Node {
     /// generation (I6).
     async fn run(self: Arc<Self>, on_open: OnOpen) {
         floor::wait_to_open(&self).await;
+        self.wait_for_tools().await;
         bootstrap::search(&self).await;
 
         let adopted = self.registry.adopted().await;
@@ -156,6 +159,21 @@ impl Node {
             why = greet => Fatal::Refused(why),
             fatal = serve => fatal,
         });
+    }
+
+    /// Waits until none of LMDB's tools has the log or a state open.
+    async fn wait_for_tools(&self) {
+        loop {
+            let storage = Arc::clone(&self.world.disk);
+            let data = self.options.data.clone();
+            let Some(folder) = blocking(move || storage.held_by_tool(&data)).await else { return };
+
+            self.waits_for(format!(
+                "another program, such as mdb_dump, has {} open; close it, and the node continues",
+                folder.display()
+            ));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// Repairs the log if that is the cause, and returns how the process ends.

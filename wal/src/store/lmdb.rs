@@ -38,6 +38,7 @@ use parking_lot::Mutex;
 
 use self::base::{Base, Checkpoint, JournalState};
 use self::checkpointer::Checkpointer;
+pub use self::journal::FILE as JOURNAL_FILE;
 use self::journal::Journal;
 use self::recent::{Recent, Rows};
 use self::replay::Replay;

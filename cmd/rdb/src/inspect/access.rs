@@ -16,6 +16,10 @@ const RUN_AS_OWNER: &str = "run this command as the user that runs the node";
 
 /// Returns what to do about a fault that says nothing about the data or the disk.
 pub(super) fn remedy(fault: &Fault) -> Option<&'static str> {
+    if fault.is_held_by_tool() {
+        return Some("close the mdb_dump or other tool that has the files open");
+    }
+
     let Cause::Io(error) = &fault.cause else { return None };
     match Errno::from_raw(error.raw_os_error()?) {
         Errno::EACCES | Errno::EPERM => Some(RUN_AS_OWNER),

@@ -31,7 +31,7 @@ use super::sector::{self, SECTOR_BYTES};
 use crate::store::ReadFile;
 
 /// The journal's file name in the environment's directory.
-pub(super) const FILE: &str = "journal";
+pub const FILE: &str = "journal";
 
 /// The size of each half. It holds a few thousand small batches, about a second on a busy node.
 const HALF_BYTES: usize = 2 << 20;
