@@ -17,7 +17,7 @@ use crate::inspect::{self, InspectArgs};
 use crate::ownership::{keep_owner, other_owner};
 use crate::pause::{self, PauseArgs};
 use crate::recover::{self, RecoverArgs};
-use crate::{node, output, rebuild, restore, scratch, signals, telemetry};
+use crate::{node, output, preflight, rebuild, restore, scratch, signals, telemetry};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -171,12 +171,21 @@ instead of adding another. To remove a node, use `rdbctl node drain` and `rdbctl
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Validate the configuration and report every error.
-    Check(Flags),
+    /// Validate the settings, and check the files, the data directory and the ports.
+    Check(CheckArgs),
     /// Print the effective settings as a configuration file.
     Show(ShowArgs),
     /// Print a configuration file with every setting, its description and its default.
     Example,
+}
+
+#[derive(Debug, Args)]
+struct CheckArgs {
+    /// The user that runs the node [default: the caller; for root, the data directory's owner].
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    #[command(flatten)]
+    flags: Flags,
 }
 
 #[derive(Debug, Args)]
@@ -284,7 +293,7 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         Command::Certs(args) => certs::run(&args),
         Command::Gateway(args) => gateway::run(args),
         Command::Inspect(args) => inspect::run(&args),
-        Command::Config(ConfigCommand::Check(flags)) => check(flags),
+        Command::Config(ConfigCommand::Check(args)) => check(args),
         Command::Config(ConfigCommand::Show(args)) => {
             let (merged, warnings) = config::merged(args.flags).map_err(usage_error)?;
             warnings.iter().for_each(output::warning);
@@ -372,18 +381,10 @@ fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
     Ok((config, warnings))
 }
 
-fn check(flags: Flags) -> Result<Exit, Failure> {
-    let (config, warnings) = load(flags).map_err(usage_error)?;
+fn check(args: CheckArgs) -> Result<Exit, Failure> {
+    let (config, warnings) = load(args.flags).map_err(usage_error)?;
     warnings.iter().for_each(output::warning);
-    if let Some(Err(warning)) = config.backup.as_ref().map(|backup| backup.check_destination()) {
-        output::warning(warning);
-    }
-    let errors = node::certificate_errors(&config);
-    errors.iter().for_each(output::error);
-    if !errors.is_empty() {
-        return Ok(Exit::Usage);
-    }
-    print(&format!("the configuration of {} is valid\n", config.node.name))
+    preflight::run(&config, args.user.as_deref())
 }
 
 /// Converts configuration problems to a usage error with one `error:` line per problem.

@@ -59,6 +59,8 @@ pub struct Config {
     pub workers: usize,
     /// The log format and level.
     pub log: Log,
+    /// The values that all this was built from.
+    pub settings: Merged,
 }
 
 /// The listener for clients.

@@ -5,7 +5,7 @@
 //!
 //! * [`cli`] parses the command line and runs the subcommand.
 //! * [`config`] merges flags, environment variables, the configuration file and defaults into a
-//!   [`Config`].
+//!   [`Config`], and `preflight` checks that against the machine.
 //! * [`node`] runs one node, and [`dev`] runs a whole cluster on the local machine.
 //! * [`gateway`] forwards the proxy's requests, and retries them until a node responds.
 //! * [`inspect`] shows the contents of a data directory.
@@ -28,6 +28,7 @@ pub mod node;
 mod output;
 mod ownership;
 mod pause;
+mod preflight;
 pub mod rebuild;
 mod recover;
 mod reload;

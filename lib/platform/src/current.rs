@@ -7,6 +7,7 @@ use std::{env, io};
 #[cfg(target_os = "linux")]
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::{Gid, Uid, setgid, setuid};
 
 use crate::IS_LINUX;
 
@@ -20,6 +21,18 @@ const MACOS_OPEN_FILES_MAX: u64 = 10_240;
 pub fn adopt_orphans() {
     #[cfg(target_os = "linux")]
     let _unsupported_by_emulators = prctl::set_child_subreaper(true);
+}
+
+/// Makes root's process act as this user for good, with the user's groups. On macOS, it keeps its
+/// supplementary groups.
+pub fn become_user(name: &str, uid: Uid, gid: Gid) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    nix::unistd::initgroups(&std::ffi::CString::new(name)?, gid)?;
+    #[cfg(not(target_os = "linux"))]
+    let _only_for_groups = name;
+
+    setgid(gid)?;
+    Ok(setuid(uid)?)
 }
 
 /// Turns off transparent huge pages, which only Linux has.

@@ -10,8 +10,9 @@ mod storage;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::cluster::Settings;
@@ -25,7 +26,7 @@ use tracing_subscriber::EnvFilter;
 use crate::config::etcd::{self, Etcd};
 use crate::config::merge::Origin;
 use crate::config::seeds::{SeedSources, Seeds};
-use crate::config::setting;
+use crate::config::setting::{self, Setting};
 use crate::config::value::{self, Value};
 use crate::config::{Config, Https, Log, LogFormat, Merged, Peer, Problems, suggestion};
 use checker::Checker;
@@ -116,7 +117,9 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
 
     let stay_down = check.is_on(&setting::NODE_STAY_DOWN);
     let s3 = s3_options(merged);
-    let config = Config { node, server, stay_down, https, etcd, peer, backup, s3, workers, log };
+    let settings = merged.clone();
+    let config =
+        Config { node, server, stay_down, https, etcd, peer, backup, s3, workers, log, settings };
     let warnings = warnings(&config, merged);
     Ok((config, warnings))
 }
@@ -131,8 +134,8 @@ pub(crate) fn recipients(merged: &Merged) -> Vec<archive::Recipient> {
     backup::recipients(&Checker { merged, problems: Vec::new() })
 }
 
-/// Checks that the certificate and key files can be opened, and that no key is world-readable.
-pub fn files(config: &Config) -> Result<(), Problems> {
+/// Returns the files of certificates and keys, each with its setting.
+pub(crate) fn certificate_files(config: &Config) -> impl Iterator<Item = (Setting, &Path)> {
     let peer = &config.peer.tls;
     let https = config.https.tls.as_ref();
     let named = [
@@ -144,14 +147,19 @@ pub fn files(config: &Config) -> Result<(), Problems> {
         (setting::HTTPS_CLIENT_CA, https.and_then(|tls| tls.ca_bundle.as_ref())),
         (setting::HTTPS_CLIENT_ONLY_CA, peer.client_only_ca.as_ref()),
     ];
+    named.into_iter().filter_map(|(setting, path)| Some((setting, path?.as_path())))
+}
 
+/// Checks that the certificate and key files can be opened, and that no key is world-readable.
+pub fn files(config: &Config) -> Result<(), Problems> {
     let mut problems = Vec::new();
-    for (setting, path) in named {
-        let Some(path) = path else { continue };
+    for (setting, path) in certificate_files(config) {
         let name = setting.name();
         let shown = path.display();
         if let Err(error) = File::open(path) {
-            problems.push(format!("{name}: cannot open {shown}: {error}"));
+            let is_denied = error.kind() == ErrorKind::PermissionDenied;
+            let remedy = if is_denied { "; give it to the node's user with `chown`" } else { "" };
+            problems.push(format!("{name}: cannot open {shown}: {error}{remedy}"));
         }
         let is_key = [setting::PEER_KEY, setting::HTTPS_KEY].contains(&setting);
         if is_key && fs::metadata(path).is_ok_and(|file| file.mode() & 0o007 != 0) {

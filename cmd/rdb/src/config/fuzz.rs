@@ -38,6 +38,12 @@ groups = 3
 plain = true
 "#;
 
+/// Validates the settings, and leaves out where they came from.
+fn checked(merged: &Merged) -> Result<(super::Config, Vec<String>), String> {
+    let (config, warnings) = check::config(merged).map_err(|why| why.to_string())?;
+    Ok((super::Config { settings: Merged::default(), ..config }, warnings))
+}
+
 fn merged(text: &str) -> Result<Merged, String> {
     // The path has no directory, so relative paths in the file are left unchanged.
     let file = Some((PathBuf::from("rdb.toml"), text.to_owned()));
@@ -73,10 +79,10 @@ fn fuzz_configuration_files() {
         let Ok(text) = str::from_utf8(input.bytes) else { return Taken::refused("not UTF-8") };
         let read = input.decode(|_| {
             let merged = merged(text)?;
-            let checked = check::config(&merged).map_err(|why| why.to_string());
+            let checked = checked(&merged);
             Ok::<_, String>((merged, checked))
         });
-        let Ok((read, checked)) = read else {
+        let Ok((read, first)) = read else {
             return Taken::Refused;
         };
         // Printing the effective settings and parsing them again must give the same result.
@@ -84,8 +90,7 @@ fn fuzz_configuration_files() {
         for setting in setting::ALL {
             assert_eq!(again.value(setting), read.value(setting), "{}", setting.name());
         }
-        let checked_again = check::config(&again).map_err(|why| why.to_string());
-        assert_eq!(format!("{checked_again:?}"), format!("{checked:?}"));
+        assert_eq!(format!("{:?}", checked(&again)), format!("{first:?}"));
         Taken::Read
     });
 }

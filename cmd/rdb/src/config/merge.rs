@@ -39,6 +39,7 @@ pub enum Origin {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Merged {
     values: BTreeMap<String, (Value, Origin)>,
+    file: Option<PathBuf>,
 }
 
 impl Merged {
@@ -54,6 +55,7 @@ impl Merged {
             }
         }
         if let Some((path, text)) = &sources.file {
+            merged.file = Some(path.clone());
             merged.take_file(path, text, &mut problems);
         }
         for setting in setting::ALL {
@@ -83,6 +85,11 @@ impl Merged {
     /// Returns where the setting's value came from, if it has one.
     pub fn origin(&self, setting: &Setting) -> Option<&Origin> {
         self.values.get(&setting.name()).map(|(_, origin)| origin)
+    }
+
+    /// Returns the path of the configuration file, if there is one.
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
     }
 
     /// Returns a warning for each path that was written with a leading `~`.
