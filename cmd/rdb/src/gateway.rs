@@ -17,7 +17,7 @@ use crate::exit::{Exit, Failure};
 use crate::reload::{self, Debounce};
 use crate::runtime;
 use crate::signals::StopSignals;
-use crate::telemetry;
+use crate::{systemd, telemetry};
 
 /// The protocols offered to nodes (ALPN).
 const PROTOCOLS: [&[u8]; 1] = [b"h2"];
@@ -79,6 +79,7 @@ pub fn run(args: GatewayArgs) -> Result<Exit, Failure> {
         };
         let listener = listener.map_err(Failure::cannot(format!("listen on {listen}")))?;
         tracing::info!(listen, "gateway is up");
+        systemd::report_start();
 
         tokio::select! {
             never = gateway::serve(&listener, nodes, tls) => match never {},

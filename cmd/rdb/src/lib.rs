@@ -36,6 +36,7 @@ mod restore;
 mod runtime;
 mod scratch;
 mod signals;
+mod systemd;
 pub mod telemetry;
 
 pub use config::Config;

@@ -22,6 +22,7 @@ use raft::transport::tls::{PeerTls, TlsTransport};
 use raft::{Claim, Fatal, StartError, World};
 use server::{Server, Tls};
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use self::access::CHOWN;
@@ -30,8 +31,8 @@ use crate::config::etcd::{self, Etcd};
 use crate::config::{Config, Https};
 use crate::exit::{Exit, Failure};
 use crate::restore::{self, Restore};
-use crate::runtime;
 use crate::signals::{self, StopSignals};
+use crate::{runtime, systemd};
 
 /// The file in the data directory that holds the one-time administrator code. It is only used if
 /// the node does not verify client certificates.
@@ -108,6 +109,8 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
 
 async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
     let mut signals = StopSignals::listen();
+    let hangup = signal(SignalKind::hangup()).map_err(Failure::cannot("catch SIGHUP"))?;
+
     // Claim the directory before the ports, so that a second process reports the directory.
     let claim = tokio::select! {
         biased;
@@ -156,7 +159,8 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     let stop = CancellationToken::new();
     tokio::spawn(stop_on_signal(signals, stop.clone()));
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
-    tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries()));
+    tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries(), hangup));
+    systemd::report_start();
 
     let listeners =
         join_all(clients.into_iter().map(|socket| server.run(socket, tls.clone(), stop.clone())));
@@ -192,6 +196,7 @@ async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
         match Claim::take(options.clone(), &SystemEntropy) {
             Err(error) if may_wait && error.fault().is_some_and(disk::Fault::is_disk_full) => {
                 tracing::error!("waiting for free disk space: {error}");
+                systemd::report_start();
             }
             claimed => return claimed,
         }

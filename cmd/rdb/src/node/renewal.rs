@@ -11,7 +11,7 @@ use certificates::{Expiry, Reloading};
 use raft::transport::tls::PeerTls;
 use server::Tls;
 use server::expiry::{Expiries, Role};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::Signal;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -20,14 +20,11 @@ pub(super) async fn follow(
     clients: Option<Arc<Tls>>,
     peers: Arc<Reloading<PeerTls>>,
     expiries: Arc<Expiries>,
+    mut hangup: Signal,
 ) {
     let mut clients =
         clients.map(|files| Watched::new("clients", Role::Https, files, Arc::clone(&expiries)));
     let mut peers = Watched::new("other nodes", Role::Peer, peers, expiries);
-    let Ok(mut hangup) = signal(SignalKind::hangup()) else {
-        tracing::error!("cannot listen for SIGHUP; restart the node to load renewed certificates");
-        return;
-    };
 
     loop {
         tokio::select! {
