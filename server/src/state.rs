@@ -5,11 +5,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use api::status::ConfigEdits;
 use axum::http::HeaderValue;
 use parking_lot::Mutex;
 use runtime::meter::Counter;
 use runtime::throttle::Throttle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -68,6 +69,7 @@ pub(crate) struct ServerState {
     /// Whether the server listens on an address other than loopback.
     pub(crate) is_exposed: AtomicBool,
     pub(crate) expiries: Arc<Expiries>,
+    pub(crate) config_edits: watch::Sender<ConfigEdits>,
     /// Permits for scrapes of `/metrics`.
     pub(crate) scrapes: Arc<Semaphore>,
     /// Permits for the reads of etcd's `/health`.
@@ -125,6 +127,7 @@ impl ServerState {
             admin_code: options.admin_code_file.clone().map(AdminCode::new),
             is_exposed: AtomicBool::new(false),
             expiries: Arc::default(),
+            config_edits: watch::Sender::default(),
             scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
             health_reads: Semaphore::new(HEALTH_READS_MAX),
             started_ms: clock::now_ms(),

@@ -47,6 +47,24 @@ pub struct Status {
     pub auth: Option<AuthStatus>,
 }
 
+/// The edits of a node's configuration file that the node does not use yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ConfigEdits {
+    /// The changed settings that a restart would apply.
+    pub needs_restart: BTreeSet<String>,
+    /// Whether the file cannot be read or parsed, so that a restart would fail.
+    pub is_invalid: bool,
+}
+
+impl ConfigEdits {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// The fields of `/v1/status` that are newer than [`Status`]. A node of an older release sends
 /// none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +143,9 @@ pub struct Diagnostics {
     /// The node's seeds that name a removed node.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub removed_seeds: BTreeSet<String>,
+    /// How the node's configuration file has changed since its start.
+    #[serde(skip_serializing_if = "ConfigEdits::is_empty")]
+    pub config_edits: ConfigEdits,
     /// The node's `node.zone`, whether or not the cluster has recorded it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 mod descriptors;
 pub(crate) mod down;
+mod edits;
 mod renewal;
 mod restart;
 mod seeds;
@@ -160,6 +161,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     tokio::spawn(stop_on_signal(signals, stop.clone()));
     tokio::spawn(retire(Arc::clone(&node), stop.clone()));
     tokio::spawn(renewal::follow(tls.clone(), peer_tls, server.expiries(), hangup));
+    tokio::spawn(edits::follow(config.settings, server.config_edits()));
     systemd::report_start();
 
     let listeners =

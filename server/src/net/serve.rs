@@ -94,6 +94,11 @@ impl Server {
         Arc::clone(&self.state.expiries)
     }
 
+    /// Returns where to publish the edits of the configuration file, for the status.
+    pub fn config_edits(&self) -> tokio::sync::watch::Sender<api::status::ConfigEdits> {
+        self.state.config_edits.clone()
+    }
+
     /// Serves `listener` until `shutdown`, and then drains it: reports "not ready" for
     /// [`Options::drain_notice`], stops accepting, lets requests finish for at most
     /// [`Options::drain_time`], and aborts the rest. Dropping the future aborts all connections.

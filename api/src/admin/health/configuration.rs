@@ -38,5 +38,17 @@ fn warnings(node: &Diagnostics) -> Vec<(&'static str, String)> {
         );
         warnings.push(("removed_seed", text));
     }
+
+    let edits = &node.config_edits;
+    if !edits.needs_restart.is_empty() {
+        let names = Vec::from_iter(edits.needs_restart.iter().map(String::as_str)).join(", ");
+        let text = format!("{names} changed in the configuration file; restart to apply that");
+        warnings.push(("config_edited", text));
+    }
+    if edits.is_invalid {
+        let text = "the configuration file is invalid, so a restart would fail; run `rdb config \
+                    check` there";
+        warnings.push(("config_edited", text.to_owned()));
+    }
     warnings
 }

@@ -92,6 +92,18 @@ impl Merged {
         self.file.as_deref()
     }
 
+    /// Returns the settings that would have other values if the file had this text.
+    pub fn changed_by(&self, text: String) -> Result<Vec<&'static Setting>, Problems> {
+        let file = self.file.clone().map(|path| (path, text));
+        let edited = Self::from_sources(&Sources { file, ..Sources::default() })?;
+
+        let is_changed = |setting: &&Setting| match self.origin(setting) {
+            Some(Origin::Flag(_) | Origin::Environment(_)) => false,
+            _ => self.value(setting) != edited.value(setting),
+        };
+        Ok(setting::ALL.iter().filter(is_changed).collect())
+    }
+
     /// Returns a warning for each path that was written with a leading `~`.
     pub(super) fn path_warnings(&self) -> impl Iterator<Item = String> {
         self.values.iter().filter_map(|(name, (value, origin))| {
