@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use cli::backup::SourceArgs;
+use cli::backup::{BumpFlag, SourceArgs};
 use tokio::signal::unix::SignalKind;
 
 use crate::certs::{self, CertsArgs};
@@ -213,6 +213,8 @@ struct RestoreArgs {
     /// Keep the backup's tokens valid, including those revoked after the backup was taken.
     #[arg(long)]
     keep_tokens: bool,
+    #[command(flatten)]
+    bump: BumpFlag,
     /// Succeed without reading SOURCE if the cluster exists, or if another node bootstraps it. The
     /// command can then run before every start of every node. It creates no administrator token,
     /// which would end up in a log.
@@ -329,16 +331,21 @@ fn run_node(config: Config) -> Exit {
 }
 
 fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
-    let RestoreArgs { backup, source, keep_tokens, if_needed, ignore_cluster, .. } = args;
-    let tokens = restore::Tokens { keep: keep_tokens, new_admin: !if_needed };
+    let RestoreArgs { backup, source, if_needed, ignore_cluster, .. } = args;
+    let options = restore::Options {
+        keeps_tokens: args.keep_tokens,
+        creates_admin: !if_needed,
+        bump: args.bump.bump_revision,
+    };
+
     if if_needed {
-        return restore::if_needed::run(config, &backup, source, &ignore_cluster, tokens);
+        return restore::if_needed::run(config, &backup, source, &ignore_cluster, options);
     }
     if backup.as_os_str() == "-" {
-        return restore::stdin::run(config, &source, tokens);
+        return restore::stdin::run(config, &source, options);
     }
     let source = restore::resolve(&backup, &source, config.s3.clone())?;
-    restore::run(config, source, tokens)
+    restore::run(config, source, options)
 }
 
 fn man(dir: Option<PathBuf>) -> Result<Exit, Failure> {

@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use api::topology::Zone;
 use clap::{ArgGroup, Args};
-use cli::backup::SourceArgs;
+use cli::backup::{BumpFlag, SourceArgs};
 use disk::lock::LockError;
 use disk::{DirectoryLock, Fault};
 
@@ -50,7 +50,7 @@ use crate::{output, runtime};
 /// the same directory.
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("backup")
-    .args(["at", "cluster", "identity"])
+    .args(["at", "cluster", "identity", "bump_revision"])
     .multiple(true)
     .requires("restore"))]
 pub struct DevArgs {
@@ -92,6 +92,9 @@ pub struct DevArgs {
     /// Keep the backup's tokens valid.
     #[arg(long, requires = "restore")]
     pub keep_tokens: bool,
+    /// Where the restored revisions continue.
+    #[command(flatten)]
+    pub bump: BumpFlag,
     /// How long to wait for the cluster to come up.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
     pub timeout: Duration,

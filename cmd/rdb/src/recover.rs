@@ -45,6 +45,8 @@ pub(crate) struct RecoverArgs {
     /// Keep the old cluster's tokens valid.
     #[arg(long)]
     keep_tokens: bool,
+    #[command(flatten)]
+    bump: cli::backup::BumpFlag,
     /// Output format of the report.
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -98,6 +100,9 @@ pub(crate) fn run(
             data.display()
         )));
     }
+    if args.bump.bump_revision.is_some() && !args.dry_run && !args.bootstraps() {
+        return Err(Failure::usage("a file has no bump; pass --bump-revision to `rdb restore`"));
+    }
     if !args.dry_run && args.is_to_stdout() && io::stdout().is_terminal() {
         return Err(Failure::usage("stdout is a terminal; write to a file or a pipe"));
     }
@@ -145,7 +150,12 @@ pub(crate) fn run(
     let options =
         SourceOptions { identities: identities.unwrap_or_default(), ..Default::default() };
     let source = Source::resolve(&Location::Path(args.file.clone()), options)?;
-    restore::run(config, source, restore::Tokens { keep: args.keep_tokens, new_admin: true })
+    let options = restore::Options {
+        keeps_tokens: args.keep_tokens,
+        creates_admin: true,
+        bump: args.bump.bump_revision,
+    };
+    restore::run(config, source, options)
 }
 
 /// Opens a survivor's directory, unless a node is using it.

@@ -37,16 +37,18 @@ const BATCH_BYTES: usize = 4 << 20;
 pub(crate) struct Restore {
     source: Source,
     verified: Verified,
-    tokens: Tokens,
+    options: Options,
 }
 
-/// Which tokens a restored cluster with auth accepts.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Tokens {
+/// How the new cluster differs from its backup.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options {
     /// Whether the backup's tokens stay valid.
-    pub(crate) keep: bool,
-    /// Whether an administrator token is created and printed.
-    pub(crate) new_admin: bool,
+    pub(crate) keeps_tokens: bool,
+    /// Whether an administrator token is created and printed, if the backup has auth.
+    pub(crate) creates_admin: bool,
+    /// The value of `--bump-revision`.
+    pub(crate) bump: Option<u64>,
 }
 
 /// Finds the backup that `source` and `args` select, and prints its choice within a destination.
@@ -61,7 +63,7 @@ pub(crate) fn resolve(source: &Path, args: &SourceArgs, s3: S3Options) -> Result
 }
 
 /// Bootstraps a cluster from the backup, using the node that `config` describes.
-pub(crate) fn run(mut config: Config, source: Source, tokens: Tokens) -> Result<Exit, Failure> {
+pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Result<Exit, Failure> {
     if config.node.groups == 0 {
         return Err(Failure::usage("cluster.groups is 0, but a restore needs at least one group"));
     }
@@ -75,7 +77,7 @@ pub(crate) fn run(mut config: Config, source: Source, tokens: Tokens) -> Result<
     output::progress(format_args!("restoring {rows} rows of cluster {cluster} as of {taken}"));
     config.node.restoring = Some(id);
     config.stay_down = false;
-    Ok(node::run(config, Some(Restore { source, verified, tokens })))
+    Ok(node::run(config, Some(Restore { source, verified, options })))
 }
 
 /// Reads and verifies the whole backup. Call this before writing anything.
@@ -120,7 +122,7 @@ fn reopen(source: &Source, verified: &Verified) -> Result<Reader<Input>, Failure
 impl Restore {
     /// Streams the backup into this node's cluster.
     pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
-        let Self { source, verified, tokens } = self;
+        let Self { source, verified, options } = self;
         let rows = verified.summary.rows;
         // Unlike a blocking task, a thread that waits for a stalled store does not delay the exit.
         let (opened, reader) = oneshot::channel();
@@ -131,14 +133,16 @@ impl Restore {
 
         let mut manifest = reader.manifest.clone();
         let extension = reader.extension.clone();
-        let secret =
-            manifest.switch.filter(|_| tokens.new_admin).map(|_| Token::secret(rand::random()));
-        manifest.tokens.retain(|_| tokens.keep);
+        let secret = manifest
+            .switch
+            .filter(|_| options.creates_admin)
+            .map(|_| Token::secret(rand::random()));
+        manifest.tokens.retain(|_| options.keeps_tokens);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
 
         let (sender, parts) = mpsc::channel(1);
         std::thread::spawn(move || read_parts(reader, rows, &sender));
-        let restored = control.restore(&manifest, extension.as_ref(), parts).await;
+        let restored = control.restore(&manifest, extension.as_ref(), parts, options.bump).await;
         restored.map_err(Failure::cannot("restore"))?;
 
         let cluster = api::service::Monitor::status(control).cluster_id;

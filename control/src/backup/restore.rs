@@ -32,7 +32,7 @@ use api::wire::peer;
 use api::{
     CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet, version,
 };
-use backup::{ShardTimes, first_version};
+use backup::{ShardTimes, bumped_version, first_version};
 use state::MetaState;
 use state::data::moves::Stage;
 
@@ -90,12 +90,14 @@ impl Control {
     /// Loads a backup into the cluster that this node bootstraps, and then lets the cluster serve.
     ///
     /// `parts` yields the parts of the backup file in batches, or an error that aborts the restore.
-    /// This waits indefinitely while nodes are missing or out of space.
+    /// `bump` is the value of `--bump-revision`. This waits indefinitely while nodes are missing or
+    /// out of space.
     pub async fn restore(
         &self,
         manifest: &Manifest,
         extension: Option<&Extension>,
         parts: mpsc::Receiver<Result<Vec<Part>, String>>,
+        bump: Option<u64>,
     ) -> Result<(), String> {
         let cluster = &self.wait_for_bootstrap().await;
         // The version is lower if a node of an older release has bootstrapped the cluster.
@@ -121,7 +123,7 @@ impl Control {
         let times = self.import_parts(cluster, manifest, &mut loads, parts).await?;
 
         // The new sequence must exceed that of every shard, so it is chosen after the last part.
-        let sequence = self.choose_sequence(cluster, manifest, &loads).await?;
+        let sequence = self.choose_sequence(cluster, manifest, &loads, bump).await?;
         let time_ms = times.latest_ms;
         for load in &mut loads {
             let end = Some(load.end(sequence, times.at(clock_ms(cluster)?, load.shards)));
@@ -196,10 +198,14 @@ impl Control {
         cluster: &Cluster,
         manifest: &Manifest,
         loads: &[Load],
+        bump: Option<u64>,
     ) -> Result<u64, String> {
         let sequences = loads.iter().flat_map(|load| load.sequences.values().copied());
         let highest = sequences.fold(manifest.watermark.sequence, u64::max);
-        let sequence = first_version(highest, manifest.taken_ms, clock_ms(cluster)?);
+        let sequence = match bump {
+            Some(bump) => bumped_version(highest, bump),
+            None => first_version(highest, manifest.taken_ms, clock_ms(cluster)?),
+        };
         self.restore_meta(cluster, Restore::Jump(sequence)).await?;
         Ok(meta_state(cluster)?.sharding.watermark.sequence)
     }

@@ -6,7 +6,8 @@
 //!
 //! # Invariants
 //!
-//! * Y4: with correct clocks, a restore starts above the versions of all earlier restores.
+//! * Y4: with correct clocks and no bump, a restore starts above the versions of all earlier
+//!   restores.
 
 use api::backup::Manifest;
 use api::load::version_floor as floor;
@@ -28,6 +29,12 @@ pub fn began_with_restore(manifest: &Manifest) -> bool {
 pub fn first_version(highest: u64, taken_ms: u64, now_ms: u64) -> u64 {
     let lead = highest.saturating_add(1).saturating_sub(floor(taken_ms.min(now_ms)));
     floor(now_ms).saturating_add(lead.div_ceil(LEAD_STEP).saturating_mul(LEAD_STEP))
+}
+
+/// Returns the sequence for a restore with `--bump-revision`, which gives up Y4 for short numbers.
+/// It still marks the cluster as restored.
+pub fn bumped_version(highest: u64, bump: u64) -> u64 {
+    highest.max(RESTORED_VERSION_MIN).saturating_add(bump)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The flags that choose a backup and say how to reach S3.
+//! The flags that choose a backup, say how to reach S3, and say where revisions continue.
 //!
 //! Values that could contain a secret by mistake are parsed here and not by clap, whose errors
 //! repeat the rejected value.
@@ -11,6 +11,9 @@ use api::ClusterId;
 use api::backup::BackupId;
 use archive::{Error, ErrorKind, Identities, Location, S3Options, Source, SourceOptions};
 use clap::Args;
+
+/// The largest bump. Revisions must stay below 2^53, where JSON numbers become inexact.
+const BUMP_MAX: u64 = 1 << 52;
 
 const S3_HEADING: &str = "S3";
 const SOURCE_HEADING: &str = "Backup source";
@@ -70,6 +73,20 @@ pub struct SourceArgs {
     #[command(flatten)]
     pub s3: S3Args,
 }
+
+/// The flag of every command that restores revisions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
+pub struct BumpFlag {
+    /// Continue the revisions this far above the larger of 2^40 and the saved revision. It must
+    /// exceed the number of writes that are lost, also those after earlier restores.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=BUMP_MAX))]
+    pub bump_revision: Option<u64>,
+}
+
+/// The note for a restore of an etcd store without `--bump-revision`.
+pub const LONG_REVISIONS: &str = "note: the etcd store's revisions will have 16 digits for good. \
+    Lua clients such as APISIX round those, and then miss changes. If you have any, restore with \
+    --bump-revision instead";
 
 /// Parses the value of `--cluster`.
 pub fn parse_cluster(text: &str) -> Result<ClusterId, &'static str> {

@@ -256,6 +256,7 @@ mod tests {
             restore: None,
             source: cli::backup::SourceArgs::default(),
             keep_tokens: false,
+            bump: cli::backup::BumpFlag::default(),
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),
         }

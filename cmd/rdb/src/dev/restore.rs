@@ -22,6 +22,7 @@ pub(super) fn prepare(args: &DevArgs) -> Result<Option<Vec<OsString>>, Failure> 
     restore::verify(&source)?;
     let mut arguments = args.source.access_flags();
     arguments.extend(args.keep_tokens.then(|| OsString::from("--keep-tokens")));
+    arguments.extend(args.bump.bump_revision.map(|bump| format!("--bump-revision={bump}").into()));
     arguments.push("--".into());
     arguments.push(if source.is_chosen() { source.to_string().into() } else { named.into() });
     Ok(Some(arguments))

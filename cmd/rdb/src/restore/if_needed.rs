@@ -17,7 +17,7 @@ use raft::membership::probe::{self, ClusterState};
 use raft::transport::tls::TlsTransport;
 use tokio::net::TcpListener;
 
-use super::Tokens;
+use super::Options;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::{node, output, runtime};
@@ -28,7 +28,7 @@ pub(crate) fn run(
     source: &Path,
     mut args: SourceArgs,
     ignored: &[ClusterId],
-    tokens: Tokens,
+    options: Options,
 ) -> Result<Exit, Failure> {
     let initial = bootstrap::initial_seeds(&config.node.seeds, &config.node.initial_members);
     let first = initial.keys().next().map_or("an initial member", String::as_str);
@@ -51,7 +51,7 @@ pub(crate) fn run(
     if args.resumed.is_none() {
         reject_outdated(&config, &source, ignored)?;
     }
-    super::run(config, source, tokens)
+    super::run(config, source, options)
 }
 
 /// Fails if the arguments seem to be left from an earlier restore. Nobody watches this command, so

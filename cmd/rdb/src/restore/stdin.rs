@@ -6,13 +6,13 @@ use std::path::Path;
 
 use cli::backup::SourceArgs;
 
-use super::Tokens;
+use super::Options;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::scratch::Scratch;
 
 /// Restores the backup on stdin.
-pub(crate) fn run(config: Config, args: &SourceArgs, tokens: Tokens) -> Result<Exit, Failure> {
+pub(crate) fn run(config: Config, args: &SourceArgs, options: Options) -> Result<Exit, Failure> {
     if args.identity.iter().any(|file| file == Path::new("-")) {
         return Err(Failure::usage(
             "the backup and its key cannot both come from stdin; decrypt it with `age -d`",
@@ -25,5 +25,5 @@ pub(crate) fn run(config: Config, args: &SourceArgs, tokens: Tokens) -> Result<E
     saved.map_err(Failure::cannot("save the backup in TMPDIR"))?;
 
     let source = super::resolve(&copy, args, config.s3.clone())?;
-    super::run(config, source, tokens)
+    super::run(config, source, options)
 }

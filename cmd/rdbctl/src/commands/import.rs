@@ -106,6 +106,14 @@ pub(super) async fn run(global: &GlobalFlags, args: &ImportArgs) -> Result<Outpu
     if source.is_etcd_snapshot() {
         return Box::pin(etcd::run_snapshot(global, args, source)).await;
     }
+    if args.etcd.bump.bump_revision.is_some() {
+        let hint = "remove it; rows of other formats get new versions";
+        return Err(usage(
+            "--bump-revision needs an etcd snapshot or --from-etcd".to_owned(),
+            hint,
+        ));
+    }
+
     let result = until_interrupted(Exit::Unknown, job.run(source)).await;
     let Summary { name, rows, format, notes, .. } =
         result.map_err(|failure| job.explain(failure))?;

@@ -12,8 +12,9 @@ use std::time::{Duration, SystemTime};
 
 use api::collection::{self, Settings};
 use api::limits::ETCD_REQUEST_BYTES_MAX;
+use api::wire::etcd::DEFAULT_STORE;
 use clap::Args;
-use cli::backup::SourceArgs;
+use cli::backup::{BumpFlag, LONG_REVISIONS, SourceArgs};
 use cli::progress::Progress;
 use client::collections::{History, Layout};
 use client::stream::Stream;
@@ -77,6 +78,8 @@ pub(in crate::commands) struct RestoreArgs {
     /// Only verify the backup, and count what would be restored.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    bump: BumpFlag,
     #[command(flatten)]
     source: SourceArgs,
 }
@@ -151,6 +154,16 @@ impl<'a> CollectionRestore<'a> {
             collection::Layout::Ordered => TargetKind::NewOrdered,
             collection::Layout::Hashed => TargetKind::NewHashed,
         };
+
+        match (kind, args.bump.bump_revision) {
+            (TargetKind::NewOrdered, None) if is_etcd_store(&client, target).await => {
+                output::note(LONG_REVISIONS);
+            }
+            (TargetKind::NewHashed | TargetKind::Existing, Some(_)) => output::note(
+                "warning: --bump-revision has no effect; only a new ordered collection jumps",
+            ),
+            _ => {}
+        }
 
         let value_bytes_max = client.limits().await.map_err(read_error)?.value_bytes_max;
         let check = |saved: &SavedRow| {
@@ -232,7 +245,7 @@ impl<'a> CollectionRestore<'a> {
     async fn load(&mut self) -> Result<(), CommandError> {
         let client = self.client.clone();
         let load = BulkLoad::new(&client, self.target, "restore");
-        load.begin(self.survey.first_revision(now_ms())).await?;
+        load.begin(self.survey.first_revision(now_ms(), self.args.bump.bump_revision)).await?;
         match until_interrupted(Exit::Interrupted, Box::pin(self.load_rows(&load))).await {
             Ok(()) => load.finish(self.restored, 0).await,
             Err(failure) => Err(load.abandon(failure).await),
@@ -349,6 +362,15 @@ async fn check_target(
                --overwrite to replace rows"
             .to_owned(),
     })
+}
+
+/// Whether etcd's clients use the collection, as far as the endpoints show that to this role.
+async fn is_etcd_store(client: &Client, name: &str) -> bool {
+    if name == DEFAULT_STORE {
+        return true;
+    }
+    let nodes = client.diagnose().await;
+    nodes.iter().flat_map(|(_, node)| node.etcd_ports.values()).any(|store| store == name)
 }
 
 /// A put recreates a dropped collection as hashed, so this is likely after an accidental drop.

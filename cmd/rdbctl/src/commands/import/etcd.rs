@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use api::limits::{ETCD_REQUEST_BYTES_MAX, VALUE_BYTES_HARD_MAX};
 use api::wire::etcd::DEFAULT_STORE;
+use backup::bumped_version;
 use clap::Args;
+use cli::backup::BumpFlag;
 use cli::progress::Progress;
 use client::load::Row;
 use records::{CsvOptions, InputFormat};
@@ -39,6 +41,9 @@ use snapshot::SnapshotFile;
 const NOT_PROTECTED: &str = "warning: etcd's access control (users, roles and certificates) is \
     not copied; anyone who reaches this cluster can read the keys, unless it denies anonymous \
     access, as after `rdbctl auth enable --closed`";
+
+const NOT_BUMPED: &str = "note: revisions continue where the snapshot ends. If etcd was written \
+    after it, running clients would miss changes, so pass --bump-revision, or use `rdb restore`";
 
 /// The flags of a migration from etcd.
 #[derive(Debug, Args)]
@@ -69,6 +74,8 @@ pub(super) struct EtcdFlags {
     /// TTL for the leases of a dump, which has only their ids.
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "from_etcd")]
     lease_ttl: Option<Duration>,
+    #[command(flatten)]
+    pub(super) bump: BumpFlag,
 }
 
 /// Where the keys come from.
@@ -88,6 +95,7 @@ enum Pass<'s> {
 /// One run of the command.
 struct Migration {
     source: EtcdSource,
+    bump: Option<u64>,
     progress: Progress,
 }
 
@@ -166,8 +174,12 @@ async fn migrate(
     if source.is_protected(&args.etcd) {
         progress.note(NOT_PROTECTED);
     }
+    let bump = args.etcd.bump.bump_revision;
+    if bump.is_none() && matches!(source, EtcdSource::Snapshot(_)) {
+        progress.note(NOT_BUMPED);
+    }
 
-    let mut migration = Migration { source, progress };
+    let mut migration = Migration { source, bump, progress };
     let validated = Box::pin(until_interrupted(Exit::Interrupted, migration.validate(limit))).await;
     let inventory = validated.map_err(nothing_written)?;
     if !args.dry_run {
@@ -222,7 +234,8 @@ impl Migration {
     /// Runs the bulk load. A signal does not cancel its first or last step, because their outcomes
     /// decide whether the collection is this command's to remove.
     async fn load(&mut self, target: &BulkLoad<'_>, all: &Inventory) -> Result<(), CommandError> {
-        target.begin(all.revision).await?;
+        let revision = self.bump.map_or(all.revision, |bump| bumped_version(all.revision, bump));
+        target.begin(revision).await?;
         match until_interrupted(Exit::Interrupted, self.copy(target, all)).await {
             Ok(()) => target.finish(all.rows, all.leases.len() as u64).await,
             Err(failure) => Err(target.abandon(failure).await),

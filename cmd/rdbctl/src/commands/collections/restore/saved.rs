@@ -6,7 +6,7 @@ use api::backup::Manifest;
 use api::collection::Settings;
 use api::moves::{MovedRow, Part};
 use api::{CollectionId, RowKind, ShardId};
-use backup::{ShardTimes, first_version};
+use backup::{ShardTimes, bumped_version, first_version};
 use cli::progress::Progress;
 use client::load::Row;
 use tokio::sync::mpsc;
@@ -187,8 +187,11 @@ impl RowSelector {
 
 impl Survey {
     /// Returns a revision above all that the collection can have issued, also after the backup.
-    pub(super) fn first_revision(&self, now_ms: u64) -> u64 {
-        first_version(self.sequence, self.taken_ms, now_ms)
+    pub(super) fn first_revision(&self, now_ms: u64, bump: Option<u64>) -> u64 {
+        match bump {
+            Some(bump) => bumped_version(self.sequence, bump),
+            None => first_version(self.sequence, self.taken_ms, now_ms),
+        }
     }
 
     /// Returns the time that a row with a TTL has left, which is 0 once it has expired.
