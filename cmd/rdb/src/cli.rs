@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use api::limits::COLLECTION_NAME_BYTES_MAX;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli::backup::{BumpFlag, SourceArgs};
 use tokio::signal::unix::SignalKind;
@@ -88,10 +89,11 @@ When run in the directory that contains rdb-dev, rdbctl finds the nodes and the 
 
 If the CA is an intermediate, each certificate is followed by its chain.")]
     Certs(CertsArgs),
-    /// Create a new cluster from a backup, and exit when the restore is complete.
+    /// Create a new cluster from a backup or an etcd snapshot, and exit when that is complete.
     #[command(after_help = "Examples, while all other members run `rdb node` on empty directories:
   rdb restore night.backup --config /etc/rdb/node.toml && systemctl start rdb
   rdb restore s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt --config node.toml
+  rdb restore etcd-snapshot.db --bump-revision 1000000000 --config node.toml
 
 The S3 flags default to the node's settings backup.s3_*.
 The cluster responds with not_ready until the restore is complete.
@@ -204,12 +206,15 @@ struct ShowArgs {
 // The configuration reads the variables of the S3 flags, with the precedence of all settings.
 #[command(mut_args = |arg| arg.env(None))]
 struct RestoreArgs {
-    /// A backup file or S3 object, or a destination: a directory or `s3://BUCKET/PREFIX`. `-` is
-    /// stdin, which is saved in TMPDIR.
+    /// A backup or an etcd snapshot, as a file or an S3 object, or a destination of backups: a
+    /// directory or `s3://BUCKET/PREFIX`. `-` is stdin, which is saved in TMPDIR.
     #[arg(value_name = "SOURCE")]
     backup: PathBuf,
     #[command(flatten)]
     source: SourceArgs,
+    /// The collection for the keys of an etcd snapshot [default: etcd].
+    #[arg(long, value_name = "COLLECTION", value_parser = parse_collection)]
+    into: Option<String>,
     /// Keep the backup's tokens valid, including those revoked after the backup was taken.
     #[arg(long)]
     keep_tokens: bool,
@@ -336,6 +341,7 @@ fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
         keeps_tokens: args.keep_tokens,
         creates_admin: !if_needed,
         bump: args.bump.bump_revision,
+        into: args.into,
     };
 
     if if_needed {
@@ -346,6 +352,13 @@ fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
     }
     let source = restore::resolve(&backup, &source, config.s3.clone())?;
     restore::run(config, source, options)
+}
+
+fn parse_collection(name: &str) -> Result<String, String> {
+    if (1..=COLLECTION_NAME_BYTES_MAX).contains(&name.len()) {
+        return Ok(name.to_owned());
+    }
+    Err(format!("a collection's name has 1 to {COLLECTION_NAME_BYTES_MAX} bytes"))
 }
 
 fn man(dir: Option<PathBuf>) -> Result<Exit, Failure> {

@@ -82,8 +82,8 @@ pub struct DevArgs {
     /// Delete the previous cluster in the directory and start a new one. Certificates are kept.
     #[arg(long)]
     pub fresh: bool,
-    /// Create the cluster from a backup file, or from a backup in a directory or in S3. The data
-    /// directory must not contain another cluster.
+    /// Create the cluster from a backup file, a backup in a directory or in S3, or an etcd
+    /// snapshot. The data directory must not contain another cluster.
     #[arg(long, value_name = "SOURCE")]
     pub restore: Option<PathBuf>,
     /// Which backup to restore, and how to read it.

@@ -154,6 +154,7 @@ pub(crate) fn run(
         keeps_tokens: args.keep_tokens,
         creates_admin: true,
         bump: args.bump.bump_revision,
+        into: None,
     };
     restore::run(config, source, options)
 }

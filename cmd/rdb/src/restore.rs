@@ -1,21 +1,24 @@
-//! `rdb restore`: verifies a backup, then runs a node that bootstraps a cluster from it. The node
-//! stops when the restore is complete.
+//! `rdb restore`: verifies a backup or an etcd snapshot, then runs a node that bootstraps a cluster
+//! from it. The node stops when the restore is complete.
 
+mod contents;
+mod etcd;
 pub(crate) mod if_needed;
 pub(crate) mod stdin;
 
 use std::path::Path;
 
-use api::auth::audit::time_text;
+use api::RowKind;
 use api::auth::{ADMIN, Token, TokenHash};
-use api::moves::Part;
-use archive::{ErrorKind, Input, S3Options, Source};
-use backup::{Reader, Summary, Verified};
-use cli::backup::SourceArgs;
+use api::moves::{MovedRow, Part};
+use api::wire::etcd::DEFAULT_STORE;
+use archive::{ErrorKind, S3Options, Source};
+use cli::backup::{LONG_REVISIONS, SourceArgs};
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};
 use tokio::sync::{mpsc, oneshot};
 
+use self::contents::{Contents, Opened, PartError};
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::{node, output};
@@ -35,8 +38,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// A verified backup that is ready to be restored.
 #[derive(Debug)]
 pub(crate) struct Restore {
-    source: Source,
-    verified: Verified,
+    contents: Contents,
     options: Options,
 }
 
@@ -49,6 +51,8 @@ pub(crate) struct Options {
     pub(crate) creates_admin: bool,
     /// The value of `--bump-revision`.
     pub(crate) bump: Option<u64>,
+    /// The collection for an etcd snapshot, if it is not the default.
+    pub(crate) into: Option<String>,
 }
 
 /// Finds the backup that `source` and `args` select, and prints its choice within a destination.
@@ -71,30 +75,30 @@ pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Resul
     if !initial.is_empty() && !initial.contains(&config.node.name) {
         return Err(Failure::usage("run the restore on a node in cluster.initial_members"));
     }
-    let verified = verify(&source)?;
-    let Summary { id, cluster, taken_ms, rows, .. } = verified.summary;
-    let taken = time_text(taken_ms);
-    output::progress(format_args!("restoring {rows} rows of cluster {cluster} as of {taken}"));
-    config.node.restoring = Some(id);
+
+    let into = options.into.as_deref();
+    let contents = Contents::verify(source, into.unwrap_or(DEFAULT_STORE))?;
+    match &contents {
+        Contents::Snapshot { conversion, .. } => etcd::check_node(&config, conversion, into)?,
+        Contents::Backup { .. } if into.is_some() => {
+            return Err(Failure::usage("--into is only for an etcd snapshot"));
+        }
+        Contents::Backup { .. } => {}
+    }
+    contents.warnings().iter().for_each(output::warning);
+    if options.bump.is_none() && contents.has_etcd_store(&config.node.etcd_stores) {
+        output::progress(LONG_REVISIONS);
+    }
+
+    output::progress(format_args!("restoring {contents}"));
+    config.node.restoring = Some(contents.id());
     config.stay_down = false;
-    Ok(node::run(config, Some(Restore { source, verified, options })))
+    Ok(node::run(config, Some(Restore { contents, options })))
 }
 
-/// Reads and verifies the whole backup. Call this before writing anything.
-pub(crate) fn verify(source: &Source) -> Result<Verified, Failure> {
-    let mut progress = output::progress_lines();
-    let report = |rows| progress.count(|| format!("verified {rows} rows"));
-    Verified::read(source.open()?, report).map_err(|error| unusable(source, &error))
-}
-
-fn unusable(source: &Source, error: &backup::Error) -> Failure {
-    let advice = match error {
-        backup::Error::Io(_) => "the backup may be intact, so try again",
-        backup::Error::Related { advice, .. } => advice,
-        _ if source.is_chosen() => "choose an older backup with --at",
-        _ => "use another backup",
-    };
-    Failure::refused(format!("cannot restore {source}: {error}; {advice}"))
+/// Fails unless the whole source can be restored.
+pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
+    Contents::verify(source.clone(), DEFAULT_STORE).map(drop)
 }
 
 impl From<archive::Error> for Failure {
@@ -110,29 +114,19 @@ impl From<archive::Error> for Failure {
     }
 }
 
-/// Opens a verified backup for its second pass.
-fn reopen(source: &Source, verified: &Verified) -> Result<Reader<Input>, Failure> {
-    let reader = verified.reopen(source.open()?).map_err(|error| unusable(source, &error))?;
-    if reader.manifest.id != verified.summary.id {
-        return Err(Failure::refused(format!("{source} changed after it was verified")));
-    }
-    Ok(reader)
-}
-
 impl Restore {
     /// Streams the backup into this node's cluster.
     pub(crate) async fn execute(self, control: &Control) -> Result<(), Failure> {
-        let Self { source, verified, options } = self;
-        let rows = verified.summary.rows;
+        let Self { contents, options } = self;
+        let rows = contents.rows();
         // Unlike a blocking task, a thread that waits for a stalled store does not delay the exit.
-        let (opened, reader) = oneshot::channel();
+        let (sender, opened) = oneshot::channel();
         std::thread::spawn(move || {
-            let _cancelled = opened.send(reopen(&source, &verified));
+            let _cancelled = sender.send(contents.open());
         });
-        let reader = reader.await.map_err(Failure::cannot("open the backup"))??;
+        let opened = opened.await.map_err(Failure::cannot("open the backup"))??;
 
-        let mut manifest = reader.manifest.clone();
-        let extension = reader.extension.clone();
+        let (mut manifest, extension) = opened.header();
         let secret = manifest
             .switch
             .filter(|_| options.creates_admin)
@@ -141,7 +135,7 @@ impl Restore {
         manifest.tokens.extend(secret.as_deref().map(admin_token));
 
         let (sender, parts) = mpsc::channel(1);
-        std::thread::spawn(move || read_parts(reader, rows, &sender));
+        std::thread::spawn(move || read_parts(opened, rows, &sender));
         let restored = control.restore(&manifest, extension.as_ref(), parts, options.bump).await;
         restored.map_err(Failure::cannot("restore"))?;
 
@@ -161,17 +155,22 @@ impl Restore {
     }
 }
 
-fn read_parts(mut reader: Reader<Input>, all: u64, to: &mpsc::Sender<Result<Vec<Part>, String>>) {
+fn read_parts(mut from: Opened, all: u64, to: &mpsc::Sender<Result<Vec<Part>, String>>) {
+    let is_of_user = |row: &&MovedRow| {
+        row.place().is_some_and(|(_, collection, _)| collection.kind() == Some(RowKind::User))
+    };
     let mut progress = output::progress_lines();
     let mut batch = Vec::new();
     let mut bytes = 0;
+    let mut rows = 0;
     let last = loop {
-        let part = match reader.part() {
+        let part = match from.part() {
             Ok(Some(part)) => part,
             Ok(None) => break Ok(batch),
-            Err(error @ backup::Error::Damaged(_)) => break Err(format!("{error}; {START_OVER}")),
-            Err(error) => break Err(format!("{error}; {UNFINISHED}")),
+            Err(PartError::Changed(error)) => break Err(format!("{error}; {START_OVER}")),
+            Err(PartError::Unreadable(error)) => break Err(format!("{error}; {UNFINISHED}")),
         };
+        rows += part.rows.iter().filter(is_of_user).count();
         bytes += part.rows.iter().map(|row| row.value.len()).sum::<usize>();
         batch.push(part);
         if batch.len() < BATCH_PARTS && bytes < BATCH_BYTES {
@@ -182,7 +181,7 @@ fn read_parts(mut reader: Reader<Input>, all: u64, to: &mpsc::Sender<Result<Vec<
             return;
         }
         bytes = 0;
-        progress.count(|| format!("restored {} of {all} rows", reader.rows()));
+        progress.count(|| format!("restored {rows} of {all} rows"));
     };
     let _restore_has_ended = to.blocking_send(last);
 }

@@ -60,6 +60,11 @@ pub(crate) fn unusable(name: impl Display, error: &backup::Error) -> CommandErro
         backup::Error::Io(error) => {
             failed(&format!("cannot read {name}: {error}"), "the backup may be intact; try again")
         }
+        backup::Error::EtcdSnapshot => failed(
+            &format!("{name} is an etcd snapshot, not a backup of rdb"),
+            "`rdb restore` creates a cluster from it, `rdbctl import` loads it into a running one, \
+             and `rdbctl import --dry-run` checks it",
+        ),
         backup::Error::Related { advice, .. } => {
             failed(&format!("{name} cannot be restored: {error}"), advice)
         }

@@ -89,7 +89,11 @@ impl Source {
     /// those that began with a restore, and its own if the newest was wanted. A cluster that began
     /// empty, as after a wipe, is no successor.
     pub fn successors(&self, destination: Option<&Location>) -> Result<Vec<NewerCluster>, Error> {
-        let own = self.options.manifest(&self.file)?;
+        let own = match backup::Reader::open(self.open()?) {
+            // It has neither a cluster nor a time, so any restored cluster may be its successor.
+            Err(backup::Error::EtcdSnapshot) => Manifest::default(),
+            opened => opened?.manifest,
+        };
         let mut newer = self.newer.clone();
         if let Some(location) = destination {
             match self.options.candidates(location) {
@@ -110,6 +114,11 @@ impl Source {
             manifest.is_none_or(|manifest| backup::began_with_restore(&manifest))
         });
         Ok(newer)
+    }
+
+    /// Returns the file's path, unless it is in S3.
+    pub fn path(&self) -> Option<&Path> {
+        if let Location::Path(path) = &self.file { Some(path) } else { None }
     }
 
     /// Reads the file from its start, and decrypts it in memory.

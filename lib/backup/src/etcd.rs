@@ -8,12 +8,14 @@
 //! * `meta` has the revision of the last compaction. The store's revision is the higher of that and
 //!   the last one in `key`.
 
+mod conversion;
 mod reader;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use bbolt::{SIGNATURE_BYTES, has_signature};
+pub use conversion::Conversion;
 pub use reader::{Snapshot, SnapshotError};
 pub use writer::SnapshotWriter;
 

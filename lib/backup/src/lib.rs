@@ -80,6 +80,9 @@ pub enum Error {
     /// The file does not start like a backup.
     #[error("the file is not a backup made by rdb")]
     Foreign,
+    /// The file is for [`etcd`] to read.
+    #[error("the file is an etcd snapshot")]
+    EtcdSnapshot,
     /// The file is in a related format.
     #[error("the file is {what}")]
     Related {

@@ -49,6 +49,8 @@ enum Check {
 pub struct Verified {
     /// Its contents.
     pub summary: Summary,
+    /// The names of its collections.
+    pub collections: Vec<String>,
     checksum: u128,
 }
 
@@ -64,7 +66,12 @@ impl Verified {
         while reader.part()?.is_some() {
             progress(reader.rows());
         }
-        Ok(Self { summary: reader.tally.finish()?, checksum: reader.stream.checksum.digest128() })
+
+        Ok(Self {
+            summary: reader.tally.finish()?,
+            collections: reader.manifest.collections.into_iter().map(|saved| saved.name).collect(),
+            checksum: reader.stream.checksum.digest128(),
+        })
     }
 
     /// Reads the same backup again. That costs less, because it only checks for changes.
@@ -191,9 +198,11 @@ pub fn has_signature(start: &[u8]) -> bool {
 
 /// Explains a file, or the content of a gzip file, that starts with these bytes instead.
 fn identify(start: &[u8]) -> Error {
-    let (what, advice) = if bbolt::has_signature(start) {
-        ("an etcd snapshot", "load it into a running cluster with `rdbctl import`")
-    } else if start.starts_with(MAGIC) {
+    if bbolt::has_signature(start) {
+        return Error::EtcdSnapshot;
+    }
+
+    let (what, advice) = if start.starts_with(MAGIC) {
         ("a backup that was unpacked", "compress it again with `gzip`")
     } else if start.starts_with(&GZIP) || start.starts_with(b"age-encryption.org/") {
         ("compressed or encrypted a second time", "remove one layer with `gunzip` or `age -d`")

@@ -28,6 +28,9 @@ pub enum SnapshotError {
     /// The file is not what etcd writes.
     #[error("{0}")]
     Damaged(String),
+    /// The store is intact, but rdb cannot hold it.
+    #[error("{0}, which is rdb's limit")]
+    OverLimit(String),
     /// An etcd is running on the file.
     #[error("it was written while it was read")]
     Changed,
@@ -126,6 +129,29 @@ impl Snapshot {
             records,
             transaction,
         })
+    }
+
+    /// Returns the number of keys.
+    pub fn keys(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Returns what a user must know before loading the file, which messages call `name`.
+    pub fn warnings(&self, name: &str) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.has_digest {
+            warnings.push(format!(
+                "{name} is a member's db file, which has no checksum and is complete only after a \
+                 clean stop of etcd; prefer a file from `etcdctl snapshot save`"
+            ));
+        }
+        if let count @ 1.. = self.orphans {
+            warnings.push(format!(
+                "{count} keys have a lease that {name} lacks; they get no lease, and will not \
+                 expire"
+            ));
+        }
+        warnings
     }
 
     /// Reads about `bytes` of keys and values, after the first `skip` keys. The page is empty at

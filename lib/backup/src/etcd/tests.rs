@@ -83,3 +83,37 @@ fn fuzz_etcd_snapshots() {
         .memory(|bytes| (128 << 10) + 16 * bytes)
         .run(|input| input.decode(read).map_or_else(Taken::refused, |_| Taken::Read));
 }
+
+fn convert(rows: &[Row], name: &str) -> Result<Conversion<Cursor<Vec<u8>>>, SnapshotError> {
+    Conversion::open(Cursor::new(snapshot(rows)), name, 0, |_| {})
+}
+
+#[test]
+fn a_converted_snapshot_passes_the_checks_of_a_backup() {
+    let rows =
+        Vec::from_iter((0..9_000).map(|key| row(key, if key < 1_500 { u64::MAX } else { 0 })));
+    let mut conversion = convert(&rows, "etcd").unwrap();
+
+    let extension = Some(&conversion.extension);
+    let mut writer = crate::Writer::begin(Vec::new(), &conversion.manifest, extension).unwrap();
+    while let Some(part) = conversion.part().unwrap() {
+        writer.add(api::backup::frame(&part)).unwrap();
+    }
+    let summary = writer.finish().unwrap();
+    assert_eq!((summary.collections, summary.rows, summary.leases), (1, 9_000, 1));
+}
+
+#[test]
+fn only_the_same_keys_in_the_same_collection_resume_a_restore() {
+    let id = |key, name| convert(&[row(key, 0)], name).unwrap().manifest.id;
+    assert_eq!(id(1, "etcd"), id(1, "etcd"));
+    assert_ne!(id(1, "etcd"), id(2, "etcd"));
+    assert_ne!(id(1, "etcd"), id(1, "events"));
+}
+
+#[test]
+fn a_key_above_the_limit_fails_a_conversion() {
+    let long = Row { key: vec![b'k'; api::limits::KEY_BYTES_MAX + 1].into(), ..row(0, 0) };
+    let error = convert(&[long], "etcd").unwrap_err();
+    assert!(matches!(error, SnapshotError::OverLimit(_)), "{error}");
+}

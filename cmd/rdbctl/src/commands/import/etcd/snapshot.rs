@@ -68,17 +68,8 @@ impl SnapshotFile {
         };
 
         check_lease_count(index.leases.len())?;
-        if !index.has_digest {
-            progress.note(&format!(
-                "warning: {name} is a member's db file, which has no checksum and is complete only \
-                 after a clean stop of etcd; prefer a file from `etcdctl snapshot save`"
-            ));
-        }
-        if let count @ 1.. = index.orphans {
-            progress.note(&format!(
-                "warning: {count} keys have a lease that {name} lacks; they get no lease, and will \
-                 not expire"
-            ));
+        for warning in index.warnings(&name) {
+            progress.note(&format!("warning: {warning}"));
         }
 
         Ok(Self { name: name.clone(), file, index })
@@ -124,7 +115,7 @@ async fn read<T: Send + 'static>(
             format!("cannot read {name}: {error}"),
             "check the file; if it is compressed or a pipe, $TMPDIR needs space for a copy",
         ),
-        SnapshotError::Damaged(how) => usage(
+        SnapshotError::Damaged(how) | SnapshotError::OverLimit(how) => usage(
             format!("the etcd snapshot {name} is damaged: {how}"),
             "use another copy, or take a new one with `etcdctl snapshot save`",
         ),
