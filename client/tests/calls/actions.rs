@@ -124,8 +124,8 @@ async fn only_the_given_certificates_are_trusted() {
     let (chain, key) = (folder.path().join("chain.pem"), folder.path().join("key.pem"));
     std::fs::write(&chain, cert.pem()).unwrap();
     std::fs::write(&key, key_pem).unwrap();
-    let tls =
-        server::tls::load(Files { chain, key, ca_bundle: None, client_only_ca: None }).unwrap();
+    let tls = server::tls::load(Files { chain, key, ca_bundle: None, client_only_ca: None }, None)
+        .unwrap();
     let fake = std::sync::Arc::new(fake::Fake::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -72,6 +72,8 @@ pub struct Https {
     pub also_listen: Option<SocketAddr>,
     /// The certificate, its key, and the CA of client certificates. `None` disables TLS.
     pub tls: Option<Files>,
+    /// The role of the unregistered certificates of the client-only CAs.
+    pub client_only_role: Option<String>,
 }
 
 /// The listener for the other nodes.

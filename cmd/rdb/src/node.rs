@@ -311,7 +311,8 @@ pub(crate) fn certificate_errors(config: &Config) -> Vec<CertificateError> {
 }
 
 fn client_tls(https: &Https) -> Result<Option<Arc<Tls>>, CertificateError> {
-    https.tls.clone().map(server::tls::load).transpose()
+    let load = |files| server::tls::load(files, https.client_only_role.clone());
+    https.tls.clone().map(load).transpose()
 }
 
 /// Loads the TLS configuration for incoming and outgoing connections between nodes.

@@ -46,7 +46,7 @@ async fn only_a_trusted_node_that_responds_gives_a_status() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let ports = [&listener, &silent].map(|socket| socket.local_addr().unwrap().port());
-    let tls = server::tls::load(own.clone()).unwrap();
+    let tls = server::tls::load(own.clone(), None).unwrap();
     fake::serve(node, Options::new("a"), listener, Some(tls), CancellationToken::new());
 
     let responses = StatusClient::new(&own.chain).unwrap().query(ports.into_iter()).await;

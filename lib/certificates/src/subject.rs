@@ -24,10 +24,19 @@ pub const ROLE_CLIENT: &str = "client";
 /// The identity of a certificate's holder.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subject {
-    /// The common name (CN).
+    /// The common name (CN). It is empty if a certificate with a default role has none.
     pub name: String,
     /// The organizational unit (OU).
     pub role: String,
+    /// The role of access control that the CA's clients have, unless their name is registered.
+    pub default_role: Option<String>,
+}
+
+impl Subject {
+    /// Describes a certificate whose CA has no default role.
+    pub fn new(name: impl Into<String>, role: impl Into<String>) -> Self {
+        Self { name: name.into(), role: role.into(), default_role: None }
+    }
 }
 
 /// Why a certificate has no usable name and role.
@@ -51,10 +60,9 @@ pub fn is_dns_name(name: &str) -> bool {
 pub fn subject(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError> {
     let certificate = x509::parse(certificate)?;
     let subject = certificate.subject();
-    Ok(Subject {
-        name: single(subject.iter_common_name(), "common name (CN)")?,
-        role: single(subject.iter_organizational_unit(), "organizational unit (OU)")?,
-    })
+    let name = single(subject.iter_common_name(), "common name (CN)")?;
+    let role = single(subject.iter_organizational_unit(), "organizational unit (OU)")?;
+    Ok(Subject::new(name, role))
 }
 
 /// Reads only the role, for a certificate that need not have a name.
@@ -64,10 +72,17 @@ pub(crate) fn role(certificate: &CertificateDer<'_>) -> Result<String, SubjectEr
 }
 
 /// Reads the subject of a verified certificate as that of an ordinary client, whatever its OU is.
-pub(crate) fn client(certificate: &CertificateDer<'_>) -> Result<Subject, SubjectError> {
+/// With a default role, it needs no name.
+pub(crate) fn client(
+    certificate: &CertificateDer<'_>,
+    default_role: Option<&str>,
+) -> Result<Subject, SubjectError> {
     let certificate = x509::parse(certificate)?;
-    let name = single(certificate.subject().iter_common_name(), "common name (CN)")?;
-    Ok(Subject { name, role: ROLE_CLIENT.to_owned() })
+    let name = match single(certificate.subject().iter_common_name(), "common name (CN)") {
+        Err(_) if default_role.is_some() => String::new(),
+        name => name?,
+    };
+    Ok(Subject { default_role: default_role.map(str::to_owned), ..Subject::new(name, ROLE_CLIENT) })
 }
 
 fn single<'a>(
@@ -118,7 +133,7 @@ mod tests {
             (DnType::CommonName, "rdb_replica_0"),
             (DnType::OrganizationalUnitName, "node"),
         ]);
-        let expected = Subject { name: "rdb_replica_0".into(), role: "node".into() };
+        let expected = Subject::new("rdb_replica_0", "node");
         assert_eq!(subject(&certificate), Ok(expected));
     }
 
@@ -131,7 +146,7 @@ mod tests {
         ] {
             let fields = [DnType::CommonName, DnType::OrganizationalUnitName];
             let certificate = certificate(&fields.map(|field| (field, value.clone())));
-            assert_eq!(subject(&certificate), Ok(Subject { name: name.into(), role: name.into() }));
+            assert_eq!(subject(&certificate), Ok(Subject::new(name, name)));
         }
     }
 

@@ -22,6 +22,7 @@ use crate::x509;
 pub struct ClientTrust {
     full: Verifier,
     client_only: Verifier,
+    client_only_role: Option<String>,
 }
 
 /// Verifies chains against one set of CAs. It is `None` if the set is empty.
@@ -29,11 +30,13 @@ pub struct ClientTrust {
 struct Verifier(Option<Arc<dyn ClientCertVerifier>>);
 
 impl ClientTrust {
-    /// Trusts the CAs of `credentials`.
-    pub fn new(credentials: &Credentials) -> Self {
+    /// Trusts the CAs of `credentials`. The clients of the client-only CAs get `client_only_role`
+    /// as their default role.
+    pub fn new(credentials: &Credentials, client_only_role: Option<String>) -> Self {
         Self {
             full: Verifier::new(&credentials.roots),
             client_only: Verifier::new(&credentials.client_only_roots),
+            client_only_role,
         }
     }
 
@@ -54,7 +57,7 @@ impl ClientTrust {
 
     fn identify_client(&self, chain: &[CertificateDer<'_>]) -> Option<Subject> {
         let leaf = chain.first().filter(|_| self.client_only.accepts(chain))?;
-        subject::client(leaf).ok()
+        subject::client(leaf, self.client_only_role.as_deref()).ok()
     }
 }
 
@@ -143,7 +146,7 @@ mod tests {
             ca_bundle: Some(store("ca.crt", &full.pem)),
             client_only_ca: Some(store("etcd.crt", &bundle)),
         };
-        Ok(ClientTrust::new(&files.read()?))
+        Ok(ClientTrust::new(&files.read()?, None))
     }
 
     fn chain(issuer: &Ca, leaf: &Leaf<'_>) -> [CertificateDer<'static>; 2] {
@@ -156,7 +159,7 @@ mod tests {
     }
 
     fn app(role: &str) -> Subject {
-        Subject { name: "app".into(), role: role.into() }
+        Subject::new("app", role)
     }
 
     /// All test CAs have the same name.

@@ -36,7 +36,7 @@ impl Credentials {
         }
         let single = |name: HeaderName| header::single(headers, &name).ok()??.to_str().ok();
         let text = |name| String::from_utf8(query::decode(single(name)?)?).ok();
-        let subject = || Some(Subject { name: text(FORWARDED_NAME)?, role: text(FORWARDED_ROLE)? });
+        let subject = || Some(Subject::new(text(FORWARDED_NAME)?, text(FORWARDED_ROLE)?));
         let unverified = || {
             let chain = single(FORWARDED_CHAIN)?;
             caller.tls.as_ref()?.get().identify_forwarded(chain.as_bytes())

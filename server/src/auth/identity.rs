@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_certificate_is_identified_again_once_it_is_no_longer_new() {
-        let (auth, operator) = (store(), Subject { name: "op".into(), role: ROLE_ADMIN.into() });
+        let (auth, operator) = (store(), Subject::new("op", ROLE_ADMIN));
         let identity = admitted(&auth, None, Some(operator));
         let last_ms = (CLIENT_ID_TTL + CLIENT_ID_SKEW).as_millis().try_into().unwrap();
         assert!(matches!(identity.principal_at(&auth, last_ms), Ok(Cow::Borrowed(_))));

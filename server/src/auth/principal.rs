@@ -117,12 +117,16 @@ impl Principal {
             return Ok(Self { use_to_record: is_due.then(|| hash.id()), valid_until_ms, ..bearer });
         }
 
+        let anonymous = || with(PrincipalKind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS);
         let client = credentials.certificate.as_ref().filter(|subject| subject.role == ROLE_CLIENT);
-        Ok(match client.and_then(|subject| auth.certificates.get_key_value(&subject.name)) {
-            Some((name, binding)) => {
-                certificate(binding.since_ms, format!("cert:{name}"), &binding.role)
-            }
-            None => with(PrincipalKind::Anonymous, ANONYMOUS.to_owned(), ANONYMOUS),
+        let Some(client) = client else { return Ok(anonymous()) };
+
+        let name = || format!("cert:{}", client.name);
+        Ok(match (auth.certificates.get(&client.name), &client.default_role) {
+            (Some(binding), _) => certificate(binding.since_ms, name(), &binding.role),
+            // Nothing records when the other nodes got the setting.
+            (None, Some(role)) => with(PrincipalKind::Certificate { is_new: true }, name(), role),
+            (None, None) => anonymous(),
         })
     }
 

@@ -19,12 +19,14 @@ pub(crate) const TRUSTED: &str = "https.client_ca";
 pub type Tls = Reloading<TlsConfig>;
 
 /// Loads the server's certificate and, if configured, the CAs of client certificates.
-pub fn load(files: Files) -> Result<Arc<Tls>, CertificateError> {
+/// `client_only_role` is the role of the unregistered clients of the client-only CAs.
+pub fn load(files: Files, client_only_role: Option<String>) -> Result<Arc<Tls>, CertificateError> {
     let clients = match files.ca_bundle.as_ref().or(files.client_only_ca.as_ref()) {
         Some(_) => Clients::AnyoneOrCertified,
         None => Clients::Anyone,
     };
     Reloading::new(files, move |read| {
-        Ok(TlsConfig::new(read.server(clients, &PROTOCOLS)?, ClientTrust::new(read)))
+        let trust = ClientTrust::new(read, client_only_role.clone());
+        Ok(TlsConfig::new(read.server(clients, &PROTOCOLS)?, trust))
     })
 }

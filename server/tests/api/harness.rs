@@ -80,8 +80,8 @@ pub async fn start_tls(folder: &Path) -> (Node, Arc<Tls>) {
 pub async fn start_tls_with(folder: &Path, change: impl FnOnce(&mut Options)) -> (Node, Arc<Tls>) {
     let certificate = certify(folder);
     let (chain, key) = (folder.join("chain.pem"), folder.join("key.pem"));
-    let tls =
-        server::tls::load(Files { chain, key, ca_bundle: None, client_only_ca: None }).unwrap();
+    let tls = server::tls::load(Files { chain, key, ca_bundle: None, client_only_ca: None }, None)
+        .unwrap();
     let client = reqwest::Client::builder().tls_certs_only([certificate]);
     let node = launch(change, Some(Arc::clone(&tls)), client).await;
     (node, tls)
@@ -91,7 +91,8 @@ pub async fn start_tls_with(folder: &Path, change: impl FnOnce(&mut Options)) ->
 pub async fn start_mutual(folder: &Path) -> Node {
     let (chain, key) = (folder.join("chain.pem"), folder.join("key.pem"));
     let ca_bundle = Some(folder.join("ca.pem"));
-    let tls = server::tls::load(Files { chain, key, ca_bundle, client_only_ca: None }).unwrap();
+    let tls =
+        server::tls::load(Files { chain, key, ca_bundle, client_only_ca: None }, None).unwrap();
     launch(|_| {}, Some(tls), reqwest::Client::builder()).await
 }
 

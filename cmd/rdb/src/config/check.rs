@@ -218,7 +218,13 @@ fn https(check: &mut Checker<'_>) -> Https {
     });
     let also = &setting::HTTPS_ALSO_LISTEN;
     let also_listen = check.merged.value(also).map(|_| check.address(also));
-    Https { listen: check.address(&setting::HTTPS_LISTEN), also_listen, tls }
+
+    let role = &setting::HTTPS_CLIENT_ONLY_ROLE;
+    let client_only_role = check.optional(role, text).filter(|role| !role.is_empty());
+    if client_only_role.is_some() && check.merged.value(&setting::HTTPS_CLIENT_ONLY_CA).is_none() {
+        check.reject(role, "needs https.client_only_ca");
+    }
+    Https { listen: check.address(&setting::HTTPS_LISTEN), also_listen, tls, client_only_role }
 }
 
 fn etcd(check: &mut Checker<'_>, https: &Https, peer: &Peer) -> Etcd {

@@ -87,6 +87,9 @@ settings! {
     HTTPS_CLIENT_ONLY_CA: "https" "client_only_ca", Kind::Path, None, "certs/etcd-ca.crt",
         "PEM file with CAs that identify only ordinary clients, by common name, such as the CA of \
          a former etcd. Their certificates are never an operator, a node or the proxy.";
+    HTTPS_CLIENT_ONLY_ROLE: "https" "client_only_role", Kind::Text, None, "app",
+        "Role of every certificate of https.client_only_ca whose name is not registered, like \
+         etcd's --client-cert-auth. Deleting a name then no longer revokes its certificate.";
     HTTPS_PLAIN: "https" "plain", Kind::Switch, Some("false"), "",
         "Serve clients without TLS. Use this only behind a proxy on the same machine.";
 

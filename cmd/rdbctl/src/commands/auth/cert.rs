@@ -8,6 +8,7 @@ use client::auth::{Binding, Named};
 use super::{change_error, objects, render_change};
 use crate::error::{CommandError, read_error};
 use crate::flags::OutputFormat;
+use crate::output;
 use crate::table::Table;
 
 /// Assign roles to client certificates.
@@ -33,7 +34,7 @@ pub(crate) enum CertCommand {
   rdbctl auth cert list"
     )]
     List,
-    /// Remove a certificate's role.
+    /// Remove a certificate's role. It may still have the nodes' `https.client_only_role`.
     #[command(
         visible_alias = "rm",
         after_help = "Example:
@@ -55,13 +56,20 @@ pub(super) async fn run(
             let all = client.certificates().await.map_err(read_error)?;
             return Ok(certificates(&all, format));
         }
-        CertCommand::Put { name, role } => (
-            format!("certificate {name} has role {role}"),
-            client.put_certificate(name, role).await,
-        ),
-        CertCommand::Delete { name } => {
-            (format!("certificate {name} has no role"), client.delete_certificate(name).await)
+        CertCommand::Put { name, role } => {
+            if name.contains('*') {
+                output::note(
+                    "warning: * is no wildcard here, and matches only itself; \
+                     https.client_only_role gives a role to all certificates of a CA",
+                );
+            }
+            let changed = client.put_certificate(name, role).await;
+            (format!("certificate {name} has role {role}"), changed)
         }
+        CertCommand::Delete { name } => (
+            format!("certificate {name} has no role of its own"),
+            client.delete_certificate(name).await,
+        ),
     };
     Ok(render_change(&what, &changed.map_err(change_error)?, format))
 }
