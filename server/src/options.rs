@@ -131,6 +131,8 @@ pub struct Options {
     pub encrypts_backups: bool,
     /// Whether the program was compiled without optimization, which its status reports.
     pub is_unoptimized: bool,
+    /// Whether `https.client_only_ca` is set, so that clients are expected to have certificates.
+    pub has_client_only_ca: bool,
     /// The file for the one-time admin code, if no certificate can identify the operator.
     pub admin_code_file: Option<PathBuf>,
     /// How long a stopping node lets requests finish, after `drain_notice`.
@@ -218,6 +220,7 @@ impl Options {
             require_auth: false,
             encrypts_backups: false,
             is_unoptimized: false,
+            has_client_only_ca: false,
             admin_code_file: None,
             drain_time: DRAIN_TIME_DEFAULT,
             timeouts: Timeouts::default(),

@@ -1,12 +1,14 @@
 //! The state that all routes of a server share.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use api::status::ConfigEdits;
 use axum::http::HeaderValue;
+use certificates::handshake::SUPPORTED_KEYS;
 use parking_lot::Mutex;
 use runtime::meter::Counter;
 use runtime::throttle::Throttle;
@@ -81,6 +83,7 @@ pub(crate) struct ServerState {
     pub(crate) failed_row_requests: Counter,
     pub(crate) failures_log: Throttle,
     pub(crate) overrides_log: Throttle,
+    missing_certificates_log: Throttle,
     /// Permits for calls to the service.
     pub(crate) permits: PerPool<Arc<Semaphore>>,
     /// Permits for gRPC streams.
@@ -135,6 +138,7 @@ impl ServerState {
             failed_row_requests: Counter::default(),
             failures_log: Throttle::default(),
             overrides_log: Throttle::default(),
+            missing_certificates_log: Throttle::default(),
             permits: permits_per_pool(options.requests_max),
             grpc_streams: Arc::new(Semaphore::new(GRPC_STREAMS_MAX)),
             watch_streams: permits_per_pool(options.watches_max),
@@ -143,6 +147,17 @@ impl ServerState {
             draining: CancellationToken::new(),
             served_by,
             options,
+        }
+    }
+
+    /// Explains a denied client of a cluster with a client-only CA. OpenSSL silently leaves out a
+    /// certificate whose key the server does not support, so no handshake fails.
+    pub(crate) fn log_missing_certificate(&self, address: IpAddr) {
+        if self.options.has_client_only_ca
+            && let Some(left_out) = self.missing_certificates_log.pass(std::time::Instant::now())
+        {
+            let advice = format!("if it has one, its key may be unsupported: {SUPPORTED_KEYS}");
+            tracing::info!(%address, advice, left_out, "denied a client that sent no certificate");
         }
     }
 

@@ -10,6 +10,9 @@ use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
 /// The reason to log for a connection that [`is_plain_http`].
 pub const PLAIN_HTTP: &str = "the client sent plain HTTP to a TLS port: use https://";
 
+/// What to do about a key that cannot be verified.
+pub const SUPPORTED_KEYS: &str = "reissue it with RSA, P-256, P-384 or Ed25519 instead of P-521";
+
 /// The first bytes of a connection, which [`is_plain_http`] examines.
 pub type Opening = [u8; 8];
 
@@ -51,7 +54,8 @@ pub fn reason(error: &io::Error, trusted: &str) -> String {
     }
 }
 
-fn reason_of_tls(error: &Error, trusted: &str) -> String {
+/// Like [`reason`], for an error of the TLS library.
+pub(crate) fn reason_of_tls(error: &Error, trusted: &str) -> String {
     match error {
         Error::InvalidCertificate(error) => reason_of_certificate(error, trusted),
         Error::NoCertificatesPresented => {
@@ -107,7 +111,21 @@ fn reason_of_certificate(error: &CertificateError, trusted: &str) -> String {
                  key usage"
             )
         }
-        other => format!("the remote certificate is invalid: {other}"),
+        // rustls has no variants for these, and passes on the names that webpki gives them.
+        other => match format!("{other:?}") {
+            name if name.contains("UnsupportedCertVersion") => {
+                "the remote certificate has X.509 version 1: reissue it with an extension, such as \
+                 extendedKeyUsage"
+                    .to_owned()
+            }
+            name if name.contains("CaUsedAsEndEntity") => {
+                "the remote certificate is a CA's: reissue it with CA:FALSE".to_owned()
+            }
+            name if name.contains("UnsupportedSignatureAlgorithm") => format!(
+                "the remote certificate or its CA uses an unsupported key or hash: {SUPPORTED_KEYS}"
+            ),
+            _ => format!("the remote certificate is invalid: {other}"),
+        },
     }
 }
 
@@ -131,6 +149,11 @@ fn reason_of_alert(alert: AlertDescription) -> String {
             "the remote end rejected this node's certificate ({alert:?}): check that the requested \
              host name is among the alternative names"
         ),
+        // Go's clients send the first for a key that the server does not list.
+        AlertDescription::HandshakeFailure | AlertDescription::InternalError => format!(
+            "the remote end aborted the handshake ({alert:?}), as a client does whose certificate \
+             has an unsupported key: {SUPPORTED_KEYS}"
+        ),
         other => format!("the remote end aborted the handshake ({other:?})"),
     }
 }
@@ -153,13 +176,14 @@ mod tests {
             (Error::AlertReceived(AlertDescription::UnknownCA), "the remote end does not trust"),
             (Error::AlertReceived(AlertDescription::CertificateExpired), "this node's certificate"),
             (Error::AlertReceived(AlertDescription::BadCertificate), "alternative names"),
+            (Error::AlertReceived(AlertDescription::HandshakeFailure), "P-521"),
         ] {
             let reason = of(error);
             assert!(reason.contains(words), "{reason}");
         }
         assert_eq!(
-            of(Error::AlertReceived(AlertDescription::HandshakeFailure)),
-            "the remote end aborted the handshake (HandshakeFailure)"
+            of(Error::AlertReceived(AlertDescription::DecodeError)),
+            "the remote end aborted the handshake (DecodeError)"
         );
     }
 

@@ -14,6 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 
 use crate::chain::{has_signed, is_root, key};
 use crate::credentials::{Credentials, provider};
+use crate::handshake::reason_of_tls;
 use crate::subject::{self, Subject};
 use crate::x509;
 
@@ -53,6 +54,15 @@ impl ClientTrust {
     /// know that the client has the leaf's key.
     pub fn identify_forwarded(&self, chain: &[u8]) -> Option<Subject> {
         self.identify_client(&x509::split(chain))
+    }
+
+    /// Explains why the client-only CAs reject a forwarded chain, if there are any and they do.
+    pub fn forwarded_problem(&self, chain: &[u8]) -> Option<String> {
+        let chain = x509::split(chain);
+        let (leaf, intermediates) = chain.split_first()?;
+        let verifier = self.client_only.0.as_ref()?;
+        let error = verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).err()?;
+        Some(reason_of_tls(&error, "https.client_only_ca"))
     }
 
     fn identify_client(&self, chain: &[CertificateDer<'_>]) -> Option<Subject> {

@@ -100,6 +100,7 @@ impl Guard {
     ) -> Result<Self, HttpError> {
         let pool = Pool::for_request(need, &credentials);
         let address = credentials.address;
+        let has_certificate = credentials.certificate.is_some();
         let mut identity = Identity::new(credentials);
         let admitted =
             if need == Need::Nothing { Ok(None) } else { identity.admit(&*state.service) };
@@ -111,7 +112,11 @@ impl Guard {
         let mut allowance = Allowance::default();
         if let Some(principal) = admitted? {
             principal.use_to_record.into_iter().for_each(|token| state.service.record_use(token));
-            principal.meets(need)?;
+            principal.meets(need).inspect_err(|_| {
+                if !principal.is_known() && !has_certificate {
+                    state.log_missing_certificate(address);
+                }
+            })?;
             allowance = Allowance::begin(state.quotas.for_principal(principal, pool))?;
         } else if state.options.require_auth {
             // Auth cannot be disabled again, so later calls of the request need no such check.

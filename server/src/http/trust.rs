@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use certificates::{ClientTrust, Subject};
 use parking_lot::Mutex;
+use runtime::throttle::Throttle;
 use rustls::{ServerConfig, ServerConnection};
 
 /// How long a forwarded chain is not verified again, and so how late its expiry is noticed.
@@ -26,6 +27,7 @@ pub struct TlsConfig {
     trust: ClientTrust,
     /// Recent results, by the header's value. Held for a lookup only.
     forwarded: Mutex<HashMap<Box<[u8]>, Cached>>,
+    rejections_log: Throttle,
 }
 
 #[derive(Debug)]
@@ -36,7 +38,8 @@ struct Cached {
 
 impl TlsConfig {
     pub(crate) fn new(server: ServerConfig, trust: ClientTrust) -> Self {
-        Self { server: Arc::new(server), trust, forwarded: Mutex::default() }
+        let server = Arc::new(server);
+        Self { server, trust, forwarded: Mutex::default(), rejections_log: Throttle::default() }
     }
 
     /// Identifies the client of a connection that was accepted with this configuration.
@@ -56,6 +59,13 @@ impl TlsConfig {
             BASE64_STANDARD.decode_vec(part, &mut chain).ok()?;
         }
         let subject = self.trust.identify_forwarded(&chain).map(Arc::new);
+        if subject.is_none()
+            && let Some(left_out) = self.rejections_log.pass(Instant::now())
+            && let Some(reason) = self.trust.forwarded_problem(&chain)
+        {
+            tracing::info!(reason, left_out, "ignored a certificate that the proxy forwarded");
+        }
+
         let mut cache = self.forwarded.lock();
         if cache.len() >= CACHED_MAX {
             cache.clear();

@@ -12,8 +12,8 @@ pub use crate::http::trust::TlsConfig;
 /// The ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// The setting that names the CAs of client certificates.
-pub(crate) const TRUSTED: &str = "https.client_ca";
+/// The settings that name the CAs of client certificates.
+pub(crate) const TRUSTED: &str = "https.client_ca or https.client_only_ca";
 
 /// The TLS configuration for new connections, which is reloaded when its files change.
 pub type Tls = Reloading<TlsConfig>;

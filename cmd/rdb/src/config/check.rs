@@ -73,13 +73,11 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
         encrypts_backups: !backup::recipients(check).is_empty(),
         is_unoptimized: cli::optimization::IS_OFF,
+        has_client_only_ca: peer.tls.client_only_ca.is_some(),
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
         etcd_version: etcd_version(check),
-        etcd_serializable: match check.optional(&setting::ETCD_SERIALIZABLE, text).as_deref() {
-            Some("local") => Consistency::Stale,
-            _ => Consistency::Linearizable,
-        },
+        etcd_serializable: etcd_serializable(check),
         log: slow_requests(check),
         ..request_limits(check, &name)
     };
@@ -241,6 +239,13 @@ fn etcd(check: &mut Checker<'_>, https: &Https, peer: &Peer) -> Etcd {
 fn etcd_txn_ops_max(check: &mut Checker<'_>) -> usize {
     let count = check.within(&setting::ETCD_TXN_OPS_MAX, 1..=limits::TXN_OPS_HARD_MAX as u64 / 2);
     usize::try_from(count).unwrap_or(1)
+}
+
+fn etcd_serializable(check: &mut Checker<'_>) -> Consistency {
+    match check.optional(&setting::ETCD_SERIALIZABLE, text).as_deref() {
+        Some("local") => Consistency::Stale,
+        _ => Consistency::Linearizable,
+    }
 }
 
 fn etcd_version(check: &mut Checker<'_>) -> Option<server::options::EtcdVersion> {
