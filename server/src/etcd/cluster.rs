@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Unavailable;
-use api::cluster::Node;
+use api::cluster::{Node, Role};
 use api::quota::QuotaUsage;
 use api::service::{Call, Check, Description};
 use api::wire::etcd::alarm_request::AlarmAction;
 use api::wire::etcd::{self as wire, AlarmType};
 use api::wire::headers::PROXY_HOST;
+use api::{GroupId, Unavailable};
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
 use serde_json::json;
@@ -27,6 +27,10 @@ use crate::state::ServerState;
 
 /// How long `Status` waits for a majority whose loss the node has not noticed yet.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
+
+const STILL_FULL: &str = "the NOSPACE alarm ends by itself once there is space, which compaction \
+    and defrag do not make; delete keys, raise the quota with `rdbctl collections set`, or free \
+    disk space";
 
 /// `GET /version`.
 pub(super) fn version(state: &ServerState) -> Reply {
@@ -59,11 +63,17 @@ pub(super) fn members(
         id: node.node_id,
         peer_ur_ls: vec![format!("https://{}", node.address)],
         client_ur_ls: client_urls(&node),
+        is_learner: is_learner(store, &node),
         name: node.name,
-        is_learner: false,
     };
     let members = cluster.nodes.into_iter().map(member).collect();
     Ok(wire::MemberListResponse { header: store.header(0), members })
+}
+
+/// Whether the node has no vote in the store's group, or in the meta group before a store exists.
+fn is_learner(store: &Store, node: &Node) -> bool {
+    let group = store.state.service.group_of(&store.name, None).unwrap_or(GroupId::META);
+    !node.replicas.iter().any(|replica| replica.gid == group.0 && replica.role == Role::Voter)
 }
 
 /// The URL at which this client reaches the same store at `node`. Some clients replace their
@@ -134,6 +144,8 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
         errors.push(format!("memberID:{} alarm:NOSPACE ", header.unwrap_or_default().member_id));
     }
 
+    let own = session.store.state.service.status();
+    let own_node = own.cluster.as_ref().and_then(|cluster| cluster.node(&own.node));
     let version = session.store.state.etcd_version();
     Ok(wire::StatusResponse {
         header,
@@ -148,7 +160,7 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
         raft_applied_index: position.index,
         raft_term: position.term,
         errors,
-        is_learner: false,
+        is_learner: own_node.is_some_and(|node| is_learner(&session.store, node)),
     })
 }
 
@@ -177,7 +189,7 @@ pub(super) async fn defragment(session: &Arc<Session>) -> Result<wire::Defragmen
     Ok(wire::DefragmentResponse { header })
 }
 
-/// Lists `NOSPACE` while the store [`is_full`]. That ends by itself, so disarming it does nothing.
+/// Lists `NOSPACE` while the store [`is_full`]. Only space ends that, so a disarm then fails.
 pub(super) async fn alarms(
     session: &Arc<Session>,
     request: wire::AlarmRequest,
@@ -191,6 +203,9 @@ pub(super) async fn alarms(
     let is_full = is_full(&session.store, described.quota());
     let is_listed = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => is_full && request.alarm() != AlarmType::Corrupt,
+        Ok(AlarmAction::Deactivate) if is_full && request.alarm() != AlarmType::Corrupt => {
+            return Err(Error::new(Code::FailedPrecondition, STILL_FULL));
+        }
         Ok(AlarmAction::Deactivate) => false,
         _ => return Err(Error::unimplemented("raising alarms".to_owned())),
     };

@@ -79,16 +79,44 @@ const METHODS: [(Method, &str, &[&str]); 27] = [
     (Method::Resign, "Election/Resign", &["election/resign"]),
 ];
 
-/// What replaces the other methods: the starts of their gRPC and JSON paths, and the command.
-const REPLACEMENTS: [(&str, &str, &str); 8] = [
-    ("/etcdserverpb.Maintenance/MoveLeader", "/v3/maintenance/transfer", "rdbctl leaders balance"),
-    ("/etcdserverpb.Cluster/MemberRemove", "/v3/cluster/member/remove", "rdbctl node remove"),
-    ("/etcdserverpb.Cluster/", "/v3/cluster/", "rdbctl node"),
-    ("/etcdserverpb.Auth/AuthEnable", "/v3/auth/enable", "rdbctl auth enable"),
-    ("/etcdserverpb.Auth/User", "/v3/auth/user/", "rdbctl auth user"),
-    ("/etcdserverpb.Auth/Role", "/v3/auth/role/", "rdbctl auth role"),
-    ("/etcdserverpb.Auth/", "/v3/auth/", "rdbctl auth"),
-    ("/etcdserverpb.Maintenance/Hash", "/v3/maintenance/hash", "etcdctl endpoint hashkv"),
+/// The advice for the other methods, by the starts of their paths below `/etcdserverpb.` and
+/// `/v3/`. The first match applies.
+const ADVICE: [(&str, &str, &str); 10] = [
+    (
+        "Maintenance/MoveLeader",
+        "maintenance/transfer",
+        "a node hands over when it stops, and `rdbctl node drain NAME` keeps it from leading",
+    ),
+    (
+        "Maintenance/Downgrade",
+        "maintenance/downgrade",
+        "restart the nodes on the previous release, before `rdbctl cluster finish-upgrade`",
+    ),
+    ("Maintenance/Hash", "maintenance/hash", "use `etcdctl endpoint hashkv`"),
+    (
+        "Cluster/MemberAdd",
+        "cluster/member/add",
+        "a node joins when it starts on an empty directory with a member in peer.seeds",
+    ),
+    (
+        "Cluster/MemberRemove",
+        "cluster/member/remove",
+        "run `rdbctl node drain NAME` and `rdbctl node remove NAME`, with the member's name",
+    ),
+    (
+        "Cluster/",
+        "cluster/",
+        "rdb chooses its voters itself, and a node announces its address in peer.advertise when it \
+         starts",
+    ),
+    ("Auth/AuthEnable", "auth/enable", "use `rdbctl auth enable`"),
+    (
+        "Auth/AuthDisable",
+        "auth/disable",
+        "auth cannot be disabled again, but `rdbctl auth role put anonymous` can admit everyone",
+    ),
+    ("Auth/User", "auth/user/", "use `rdbctl auth user`"),
+    ("Auth/Role", "auth/role/", "use `rdbctl auth role`"),
 ];
 
 pub(super) fn all() -> impl Iterator<Item = Method> {
@@ -105,12 +133,17 @@ pub(super) fn paths() -> impl Iterator<Item = (String, Protocol, Method)> {
     })
 }
 
-/// The error for any other path. It names the method's replacement, if there is one.
+/// The error for any other path. It says what to do instead, if the method is known.
 pub(super) fn unimplemented(path: &str) -> Error {
-    let path = json_route(path).map_or(path.to_owned(), |route| format!("{JSON_PATH}{route}"));
-    let mut all = REPLACEMENTS.iter();
-    let found = all.find(|(grpc, json, _)| path.starts_with(grpc) || path.starts_with(json));
-    let advice = found.map(|(.., command)| format!("; use `{command}`"));
+    let route = json_route(path);
+    let method = path.strip_prefix("/etcdserverpb.");
+    let found = ADVICE.iter().find(|(grpc, json, _)| {
+        method.is_some_and(|method| method.starts_with(grpc))
+            || route.is_some_and(|route| route.starts_with(json))
+    });
+
+    let path = route.map_or(path.to_owned(), |route| format!("{JSON_PATH}{route}"));
+    let advice = found.map(|(.., advice)| format!("; {advice}"));
     Error::unimplemented(format!("{path}{}", advice.unwrap_or_default()))
 }
 
@@ -230,7 +263,9 @@ mod tests {
         for (path, end) in [
             ("/etcdserverpb.Maintenance/Hash", "; use `etcdctl endpoint hashkv`"),
             ("/v3/auth/user/add", "; use `rdbctl auth user`"),
-            ("/etcdserverpb.Maintenance/Downgrade", "/etcdserverpb.Maintenance/Downgrade"),
+            ("/etcdserverpb.Auth/AuthDisable", "can admit everyone"),
+            ("/v3/cluster/member/promote", "when it starts"),
+            ("/etcdserverpb.KV/Other", "/etcdserverpb.KV/Other"),
         ] {
             let (code, text) = method_at(path).unwrap_err().status();
             assert_eq!(code, tonic::Code::Unimplemented);

@@ -61,7 +61,7 @@ impl Routes {
         if let Some(store) = &listener.etcd_store {
             let common = common.merge(routes::store_metrics(etcd::meter::register(state, store)));
             return bind(
-                common.fallback((StatusCode::NOT_FOUND, "this port serves only etcd's API")),
+                common.fallback((StatusCode::NOT_FOUND, "this port serves only etcd's v3 API")),
             );
         }
         let all = common
