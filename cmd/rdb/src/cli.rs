@@ -4,12 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 
 use api::limits::COLLECTION_NAME_BYTES_MAX;
+use clap::error::ContextKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli::backup::{BumpFlag, SourceArgs};
 use tokio::signal::unix::SignalKind;
 
 use crate::certs::{self, CertsArgs};
-use crate::config::{self, Config, Flags, Problems};
+use crate::config::{self, Config, Flags, Problems, from_etcd};
 use crate::dev::add::AddArgs;
 use crate::dev::{self, DevArgs};
 use crate::exit::{CODES, Exit, Failure};
@@ -250,7 +251,7 @@ pub fn run() -> Exit {
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
         Err(error) if error.use_stderr() => {
-            output::diagnostic(error.render());
+            print_usage_error(error);
             return Exit::Usage;
         }
         Err(help) => {
@@ -266,6 +267,23 @@ pub fn run() -> Exit {
         output::error(&failure);
         failure.exit
     })
+}
+
+fn print_usage_error(mut error: clap::Error) {
+    let arguments: Vec<_> =
+        std::env::args_os().skip(1).filter_map(|word| word.into_string().ok()).collect();
+    // A container's arguments for etcd come without a subcommand.
+    let is_node = arguments.first().is_some_and(|word| word == "node" || word.starts_with('-'));
+    let of_etcd = arguments.iter().find(|word| word.starts_with('-') && from_etcd::is_flag(word));
+    let (true, Some(flag)) = (is_node, of_etcd) else {
+        return output::diagnostic(error.render());
+    };
+
+    // clap guesses by spelling, which would contradict the hint.
+    error.remove(ContextKind::SuggestedArg);
+    output::diagnostic(error.render());
+    let name = flag.split('=').next().unwrap_or_default();
+    output::progress(format_args!("hint: {name} is a flag of etcd; {}", from_etcd::SEE_GUIDE));
 }
 
 fn execute(command: Command) -> Result<Exit, Failure> {

@@ -8,7 +8,7 @@
 //! * [`merge`] picks the value of each setting and records where it came from.
 //! * [`check`] turns those values into a [`Config`], or into [`Problems`].
 //! * [`backup`] turns the settings of scheduled backups into a schedule.
-//! * [`etcd`] parses the list of etcd listeners.
+//! * [`etcd`] parses the list of etcd listeners, and `from_etcd` recognizes etcd's own flags.
 //! * [`seeds`] reads the seeds, the only setting that can change while the node runs.
 //! * [`example`] generates a commented configuration file from the table.
 
@@ -17,6 +17,7 @@ pub mod check;
 pub mod etcd;
 pub mod example;
 pub mod flags;
+pub(crate) mod from_etcd;
 #[cfg(test)]
 mod fuzz;
 pub mod merge;
@@ -130,6 +131,12 @@ pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
             Some(format!("unknown environment variable {name}; did you mean {near}?"))
         })
         .collect();
+    let of_etcd = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let of_etcd: Vec<_> = of_etcd.filter(|name| from_etcd::is_variable(name)).collect();
+    if !of_etcd.is_empty() {
+        warnings.push(format!("rdb ignores {}; {}", of_etcd.join(", "), from_etcd::SEE_GUIDE));
+    }
+
     let merged = Merged::from_sources(&Sources { flags: flags.given, environment, file })?;
     warnings.extend(merged.path_warnings());
     Ok((merged, warnings))
