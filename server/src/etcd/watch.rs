@@ -26,7 +26,8 @@ use axum::http::HeaderMap;
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use futures::stream::{
-    self, AbortHandle, Abortable, BoxStream, Fuse, FusedStream, FuturesUnordered, StreamFuture,
+    self, AbortHandle, Abortable, BoxStream, FusedStream, FuturesUnordered, ReadyChunks,
+    StreamFuture,
 };
 use tokio::time::{Sleep, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -51,6 +52,9 @@ const NO_WATCH: i64 = -1;
 /// The most messages that a stream takes in a row, before it polls its requests and timers again.
 const BURST_MESSAGES: u32 = 64;
 
+/// The most requests that share one read. They are in the connection's buffer already.
+const ARRIVED_MAX: usize = 256;
+
 /// The messages of one watch, with its id.
 type Feed = Abortable<BoxStream<'static, FeedItem>>;
 
@@ -68,7 +72,11 @@ struct Delivery {
 /// One stream.
 struct Watches {
     store: Arc<Store>,
-    requests: Fuse<BoxStream<'static, Result<wire::WatchRequest, Error>>>,
+    requests: ReadyChunks<BoxStream<'static, Result<wire::WatchRequest, Error>>>,
+    /// The requests that have arrived together, and are yet to be handled.
+    arrived: VecDeque<Result<wire::WatchRequest, Error>>,
+    /// The store's revision, if one of them has read it. That read began after they all arrived.
+    shared_revision: Option<u64>,
     watchers: BTreeMap<i64, (Watcher, AbortHandle)>,
     feeds: FuturesUnordered<StreamFuture<Feed>>,
     /// What is left of [`BURST_MESSAGES`].
@@ -98,7 +106,9 @@ pub(super) fn serve(
     let watches = Watches {
         permit: guard.admit_stream()?,
         store: Arc::clone(&store),
-        requests: inbox.stream().fuse(),
+        requests: inbox.stream().ready_chunks(ARRIVED_MAX),
+        arrived: VecDeque::new(),
+        shared_revision: None,
         watchers: BTreeMap::new(),
         feeds: FuturesUnordered::new(),
         burst: 0,
@@ -140,6 +150,11 @@ impl Watches {
                 continue;
             }
 
+            if let Some(request) = self.arrived.pop_front_if(|_| self.handling.is_none()) {
+                self.handling = request?.request_union.map(|request| self.start(request));
+                continue;
+            }
+
             if self.burst > 0
                 && let Poll::Ready(Some((next, feed))) =
                     poll_fn(|cx| Poll::Ready(self.feeds.poll_next_unpin(cx))).await
@@ -168,9 +183,9 @@ impl Watches {
                 Some(()) = OptionFuture::from(hold_until.map(sleep_until)) => {
                     self.progress.stop_holding();
                 }
-                request = self.requests.next(), if takes_request => {
-                    let request = request.transpose()?.and_then(|request| request.request_union);
-                    self.handling = request.map(|request| self.start(request));
+                requests = self.requests.next(), if takes_request => {
+                    self.arrived = requests.unwrap_or_default().into();
+                    self.shared_revision = None;
                 }
                 Some(handled) = OptionFuture::from(self.handling.as_mut()), if takes_results => {
                     self.handling = None;
@@ -198,6 +213,7 @@ impl Watches {
             progress: self.progress.subscribe(),
             has_watches: !self.watchers.is_empty(),
             is_duplicate,
+            shared_revision: self.shared_revision,
         };
         AbortOnDropHandle::new(tokio::spawn(Flow::current().schedule(handler.handle(request))))
     }
@@ -206,6 +222,7 @@ impl Watches {
         self.revision = self.revision.max(current);
         match action {
             Action::Create { id, watcher, messages } => {
+                self.shared_revision = Some(current);
                 let id = if id == 0 { self.unused_id() } else { id };
                 let (feed, abort) =
                     stream::abortable(messages.map(move |message| (id, message)).boxed());

@@ -30,6 +30,8 @@ pub(super) struct Handler {
     pub(super) has_watches: bool,
     /// Whether the request would create a watch with the id of an open one.
     pub(super) is_duplicate: bool,
+    /// The revision from a linearizable read that began after the request arrived, if any.
+    pub(super) shared_revision: Option<u64>,
 }
 
 /// The result of a request.
@@ -116,7 +118,10 @@ impl Handler {
             }
         }
 
-        let current = session.revision().await?;
+        let current = match self.shared_revision {
+            Some(revision) => revision,
+            None => session.revision().await?,
+        };
         Ok(Admitted { session, current, has_start: false })
     }
 

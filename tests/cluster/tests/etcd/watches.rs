@@ -88,3 +88,39 @@ async fn a_watch_from_the_past_costs_one_linearizable_read() {
     let background = 10.0 + 3.0 * started.elapsed().as_secs_f64();
     assert!((0.0..background).contains(&extra), "{extra} further reads");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_that_are_requested_together_share_a_read_and_miss_no_write() {
+    const WATCHES: u32 = 200;
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let node = cluster.node(0);
+    let link = Link::connect(Protocol::Grpc, node.client.base(), &cluster.ca).await;
+    let put =
+        async || link.call("Put", &json!({"key": b64("k")})).await["header"]["revision"].take();
+    let reads = async || {
+        let page = Page::parse(&node.client.page("/metrics").await.unwrap().text());
+        page.value(r#"rdb_read_index_duration_seconds_count{group="1"}"#)
+    };
+    put().await;
+    let mut stream = link.open("Watch", &json!({"create_request": {"key": b64("x")}}), &[]).await;
+    assert_eq!(stream.next().await["created"], true);
+
+    // The requests pile up while the node is paused.
+    let earlier = put().await;
+    let before = reads().await;
+    node.pause();
+    for _ in 0..WATCHES {
+        stream.send(json!({"create_request": {"key": b64("k")}})).await;
+    }
+    node.resume();
+    for _ in 0..WATCHES {
+        assert_eq!(stream.next().await["header"]["revision"], earlier);
+    }
+    let used = reads().await - before;
+    assert!(used < f64::from(WATCHES / 2), "{used} reads");
+
+    let later = put().await;
+    for _ in 0..WATCHES {
+        assert_eq!(stream.next().await["events"][0]["kv"]["mod_revision"], later);
+    }
+}
