@@ -30,3 +30,21 @@ async fn a_role_with_one_prefix_deletes_exactly_its_long_binary_keys_in_both_lay
         assert_eq!(delete(&admin, "'' --yes").ok(), "2\n");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_revisions_undo_a_delete_of_several_steps() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let client = cluster.library();
+    client.create_collection_with("jobs", Layout::Ordered, None).await.unwrap();
+    let keys = Vec::from_iter((0..100).map(|n| format!("p/{n}")));
+    try_join_all(keys.iter().map(|key| client.put_bytes("jobs", key.as_bytes(), b"v")))
+        .await
+        .unwrap();
+
+    let deleted = cluster.shell("rdbctl del --prefix jobs p/");
+    let (_, rest) = deleted.err.split_once("--revision ").unwrap();
+    let range = rest.split(' ').next().unwrap();
+    assert!(range.contains('-'), "{deleted:?}");
+    cluster.shell(&format!("rdbctl undo jobs --revision {range} --prefix p/ --yes")).ok();
+    assert_eq!(cluster.shell("rdbctl count jobs").ok(), "100\n");
+}

@@ -46,6 +46,8 @@ mod etcd_ports;
 #[cfg(test)]
 mod etcd_proxy;
 #[cfg(test)]
+mod etcd_restore;
+#[cfg(test)]
 mod etcd_snapshots;
 #[cfg(test)]
 mod examples;
@@ -128,6 +130,8 @@ mod scripts;
 mod search;
 #[cfg(test)]
 mod signals;
+#[cfg(test)]
+mod slips;
 #[cfg(test)]
 mod slow;
 #[cfg(test)]

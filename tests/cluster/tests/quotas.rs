@@ -77,6 +77,7 @@ async fn a_full_store_is_reported_keeps_its_leases_and_stays_full_after_a_restor
         ("/v3/lease/grant", r#"{"TTL":5}"#, "database space exceeded"),
         ("/v3/lease/keepalive", r#"{"ID":7}"#, r#""TTL":"600""#),
         ("/v3/maintenance/alarm", "{}", "NOSPACE"),
+        ("/v3/maintenance/alarm", r#"{"action":"DEACTIVATE","alarm":1}"#, "ends by itself"),
     ] {
         let response = post(client, path, body).await;
         assert!(response.contains(expected), "{path}: {response}");

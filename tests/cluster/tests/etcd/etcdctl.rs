@@ -173,3 +173,17 @@ async fn users_reach_only_the_stores_of_their_roles() {
     red.fails("--user red:wrong get k", "authentication failed");
     red.fails(&format!("{} get k", as_blue.replacen("blue", "red", 1)), "authentication failed");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_member_without_a_vote_is_listed_as_a_learner() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(2).groups(1)).await;
+    let [url] = cluster.listen_etcd(0, ["http://"]).await;
+    let etcdctl = Etcdctl::new(&cluster, &url);
+    etcdctl.run("put key value").ok();
+    cluster.wait_idle().await;
+
+    let list: Value = etcdctl.run("member list -w json").json();
+    let members = list["members"].as_array().unwrap();
+    let learners = members.iter().filter(|member| member["isLearner"] == true);
+    assert_eq!((members.len(), learners.count()), (2, 1), "{list}");
+}

@@ -13,6 +13,7 @@ use tests::etcd::{self, Background, Etcd};
 use super::{WAIT_MAX, number};
 use crate::backups::undo::delete_with_etcdctl;
 use crate::etcd_import::Store;
+use crate::etcd_restore::{restore, wipe};
 use crate::etcd_snapshots::save;
 
 const START_MAX: Duration = Duration::from_secs(180);
@@ -224,4 +225,45 @@ async fn snapshots_take_kube_apiservers_data_from_etcd_to_rdb_and_back() {
     let maps = run_stage(&cluster, last.url(), "third", &maps).await;
     assert_eq!(names(&json!({"items": maps})), ["first", "second", "third"]);
     assert_eq!(maps[0]["data"], json!({"second": "updated", "third": "updated"}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kube_apiserver_stays_up_while_its_cluster_is_replaced_from_a_snapshot() {
+    let cluster = Cluster::start_with(tests::Options::default().nodes(3).groups(1)).await;
+    let url = cluster.node(1).client.base();
+    let mut api = Apiserver::start(&cluster, url).await;
+    let create = async |api: &Apiserver, name: &str| {
+        api.call(Method::POST, "", Some(&json!({"metadata": {"name": name}})), 201).await
+    };
+    let uid_of_namespace = async |api: &Apiserver| {
+        let response = api.send(Method::GET, "/api/v1/namespaces/default", None).await.unwrap();
+        response.json::<Value>().await.unwrap()["metadata"]["uid"].take()
+    };
+    let saved = create(&api, "saved").await;
+    let namespace = uid_of_namespace(&api).await;
+    save(&cluster, url, "night.db");
+    let lost = create(&api, "lost").await;
+
+    // On an empty store, it would answer 404, and create its namespaces again.
+    wipe(&cluster);
+    cluster.node(1).wait_reason(&["no response yet from"], WAIT_MAX).await;
+    let path = format!("{MAPS}/saved?timeout=10s");
+    let meanwhile = api.send(Method::GET, &path, None).await.unwrap();
+    assert!(meanwhile.status().is_server_error(), "{meanwhile:?}");
+    restore(&cluster, "night.db --bump-revision 1000000000").await;
+
+    // Its cache has the lost object until it has listed the store again.
+    until("a cache without the lost object", START_MAX, async || {
+        let cached = api.send(Method::GET, &format!("{MAPS}?resourceVersion=0"), None).await;
+        let list: Value = cached.unwrap().json().await.unwrap();
+        (list["items"].is_array() && names(&list) == ["saved"])
+            .then_some(())
+            .ok_or(list.to_string())
+    })
+    .await;
+    assert_eq!(api.call(Method::GET, "/saved", None, 200).await, saved);
+    assert_eq!(uid_of_namespace(&api).await, namespace);
+    let version = |map: &Value| number(&map["metadata"]["resourceVersion"]);
+    assert!(version(&create(&api, "after").await) > version(&lost));
+    assert!(api.process.is_running());
 }

@@ -1,0 +1,118 @@
+//! `rdb restore` creates a cluster from a real etcd's snapshot, and every restore takes a bump.
+
+use std::time::Duration;
+
+use tests::deadline::until;
+use tests::etcd::Etcd;
+use tests::{Cluster, Options};
+
+use crate::etcd_import::{Store, etcdctl};
+use crate::etcd_snapshots::save;
+
+const WAIT_MAX: Duration = Duration::from_secs(90);
+const RESTORE: &str = "rdb restore --config cluster/node-0.toml";
+
+/// The revision above which a bump continues, unless the backup's is higher.
+const BUMP_BASE: i64 = 1 << 40;
+
+/// Empties all nodes, and starts all but the first, which is to restore.
+pub(crate) fn wipe(cluster: &Cluster) {
+    cluster.nodes.iter().for_each(tests::Node::kill);
+    cluster.nodes.iter().for_each(tests::Node::wipe);
+    cluster.nodes.iter().skip(1).for_each(tests::Node::start);
+}
+
+/// Restores with these arguments into a wiped cluster, and returns what the command has printed.
+pub(crate) async fn restore(cluster: &Cluster, arguments: &str) -> String {
+    let restored = cluster.shell(&format!("{RESTORE} {arguments}"));
+    assert_eq!(restored.code, Some(0), "{restored:?}");
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    cluster.wait_led().await;
+    restored.err
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_comes_back_with_its_leases_above_the_lost_revisions() {
+    let cluster = Cluster::start_with(Options::default().nodes(3)).await;
+    let etcd = Etcd::start();
+    let source = Store::of_etcd(&etcd);
+    for (id, ttl) in [(7, 600), (i64::MAX, 9_000_000_000), (-2, 900)] {
+        source.grant(id, ttl).await;
+    }
+    for n in 0..150 {
+        source.put(format!("key/{:02}", n % 100), vec![1; n * 100], [0, 7, 0, -2][n % 4]).await;
+    }
+    source.put(vec![0xff; 1_536], &b"\xfe\0"[..], 7).await;
+    let saved = source.contents().await;
+    source.grant(9, 8).await;
+    source.put("short", "lease", 9).await;
+    save(&cluster, etcd.url(), "night.db");
+    let lost = source.put("lost", "write", 0).await;
+
+    wipe(&cluster);
+    cluster.shell("gzip -k night.db").ok();
+    assert!(restore(&cluster, "night.db.gz").await.contains("--bump-revision"));
+    let target = Store::of_rdb(&cluster);
+    until("the end of the short lease", WAIT_MAX, async || {
+        (target.contents().await == saved).then_some(()).ok_or("the stores differ".to_owned())
+    })
+    .await;
+    assert!(target.keys_at(lost).await.unwrap_err().message().contains("compacted"));
+    assert!(target.put("after", "1", 7).await > 1 << 50);
+
+    for node in &cluster.nodes {
+        cluster.shell(&format!("rdb inspect {} verify", node.data.display())).ok();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_with_auth_is_restored_only_into_a_closed_cluster() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let etcd = Etcd::start();
+    Store::of_etcd(&etcd).put("secret", "1", 0).await;
+    let ctl = etcdctl(etcd.url());
+    cluster.shell(&format!("{ctl} user add root:word && {ctl} auth enable")).ok();
+    cluster.shell(&format!("{ctl} --user root:word snapshot save night.db")).ok();
+
+    wipe(&cluster);
+    cluster.shell(&format!("{RESTORE} night.db")).fails(2, "node.require_auth");
+    let closed = "night.db --node-require-auth --etcd-listen=kube=localhost:1 --etcd-optional";
+    cluster.shell(&format!("{RESTORE} {closed}")).fails(2, "--into");
+
+    cluster.nodes[0].command.push("--node-require-auth".to_owned());
+    restore(&cluster, "night.db --node-require-auth --into kube").await;
+    assert!(cluster.operator().kv("kube").get("secret").await.unwrap().is_some());
+    cluster.shell("rdbctl get kube secret --timeout 1s").fails(5, "node.require_auth");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_restore_continues_a_bump_above_its_base() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let assert_above = async |base: i64| {
+        let revision = Store::of_rdb(&cluster).put("key", "new", 0).await;
+        assert!((base + 1..base + 10).contains(&revision), "{revision} after {base}");
+        revision
+    };
+    Store::of_rdb(&cluster).put("key", "old", 0).await;
+    save(&cluster, cluster.node(0).client.base(), "night.db");
+    cluster.shell("rdbctl backup night.backup").ok();
+
+    let drop = "rdbctl collections drop etcd --yes";
+    cluster.shell(&format!("{drop} && rdbctl import night.db --bump-revision 1000")).ok();
+    assert_above(BUMP_BASE + 1_000).await;
+    let collection = "rdbctl collections restore etcd --from night.backup";
+    cluster.shell(&format!("{drop} && {collection} --bump-revision 2000")).ok();
+    assert_above(BUMP_BASE + 2_000).await;
+
+    wipe(&cluster);
+    assert!(!restore(&cluster, "night.db --bump-revision 3000").await.contains("16 digits"));
+    let saved = assert_above(BUMP_BASE + 3_000).await;
+    cluster.shell("rdbctl backup bumped.backup").ok();
+    wipe(&cluster);
+    restore(&cluster, "bumped.backup --bump-revision 4000").await;
+    assert_above(saved + 4_000).await;
+
+    let unbumped = cluster.shell(&format!("{drop} && {collection}"));
+    assert!(unbumped.code == Some(0) && unbumped.err.contains("16 digits"), "{unbumped:?}");
+    cluster.shell("rdbctl export | rdbctl import --bump-revision 1").fails(2, "etcd snapshot");
+}
