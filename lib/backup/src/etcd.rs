@@ -26,6 +26,10 @@ const META: &[u8] = b"meta";
 /// The keys in [`META`] whose values are the revision of a compaction.
 const COMPACTIONS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
+/// The key in [`META`] which says that rdb had auth enabled. etcd ignores it, whereas its own flag
+/// would lock everyone out of a store without users.
+const RDB_AUTH: &[u8] = b"rdbAuthEnabled";
+
 const REVISION_BYTES: usize = 17;
 
 /// A value in [`LEASES`]. Without its third field, the time left, a lease starts at its full TTL.

@@ -83,6 +83,14 @@ async fn a_snapshot_with_auth_is_restored_only_into_a_closed_cluster() {
     restore(&cluster, "night.db --node-require-auth --into kube").await;
     assert!(cluster.operator().kv("kube").get("secret").await.unwrap().is_some());
     cluster.shell("rdbctl get kube secret --timeout 1s").fails(5, "node.require_auth");
+
+    // A snapshot of rdb records its auth too, in a way that leaves a restored etcd open.
+    let token = cluster.operator().enable_auth(true, None).await.unwrap().token;
+    let ctl =
+        format!("{} --cacert {}", etcdctl(cluster.node(0).client.base()), cluster.ca.display());
+    cluster.shell(&format!("{ctl} --user admin:{token} snapshot save own.db")).ok();
+    cluster.shell(&format!("{RESTORE} own.db")).fails(2, "node.require_auth");
+    Store::of_etcd(&Etcd::restore(&cluster.root().join("own.db"))).put("open", "1", 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

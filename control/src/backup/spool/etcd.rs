@@ -121,7 +121,8 @@ pub(in crate::backup) async fn start(
 
     let Reply { revision, found, .. } = source.read(Read::Stats).map_err(unavailable)?;
     let ReadOutput::Stats(stats) = found else { unreachable!("a result matches its read") };
-    let writer = SnapshotWriter::new(revision, &stats).map_err(unavailable)?;
+    let has_auth = spools.node.cluster().map_err(unavailable)?.topology().auth_enabled;
+    let writer = SnapshotWriter::new(revision, &stats, has_auth).map_err(unavailable)?;
     let file_bytes = writer.file_bytes();
     let slot = spools.etcd_slots.take(Slot { collection, file_bytes });
     let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are running"))?;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use prost::Message;
 use ring::digest::{self, SHA256};
 
-use super::{COMPACTIONS, KEYS, LEASES, LeaseRecord, META, decode_revision};
+use super::{COMPACTIONS, KEYS, LEASES, LeaseRecord, META, RDB_AUTH, decode_revision};
 
 const DIGEST_BYTES: u64 = 32;
 
@@ -54,7 +54,7 @@ pub struct Snapshot {
     pub leases: BTreeMap<LeaseId, Duration>,
     /// Whether the file has a SHA-256. A member's own file has none.
     pub has_digest: bool,
-    /// Whether etcd had auth enabled.
+    /// Whether etcd or rdb had auth enabled.
     pub has_auth: bool,
     /// The number of keys whose lease does not exist. etcd keeps those for ever, so they are read
     /// without a lease.
@@ -198,7 +198,8 @@ impl Replay {
             META if COMPACTIONS.contains(&entry.key) => {
                 self.revision = self.revision.max(decode_revision(entry.value)?.0);
             }
-            b"auth" if entry.key == b"authEnabled" => self.has_auth = entry.value == [1],
+            META if entry.key == RDB_AUTH => self.has_auth = true,
+            b"auth" if entry.key == b"authEnabled" => self.has_auth |= entry.value == [1],
             _ => {}
         }
         Some(())

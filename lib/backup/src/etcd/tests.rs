@@ -25,7 +25,7 @@ fn row(key: u32, lease: u64) -> Row {
 fn snapshot(rows: &[Row]) -> Vec<u8> {
     let bytes = rows.iter().map(|row| row.bytes() as u64).sum();
     let stats = Stats { rows: rows.len() as u64, bytes, leases: 1, ..Stats::default() };
-    let mut writer = SnapshotWriter::new(REVISION + 1, &stats).unwrap();
+    let mut writer = SnapshotWriter::new(REVISION + 1, &stats, false).unwrap();
     rows.iter().for_each(|row| writer.add_row(row.clone()));
     writer.end_rows();
     writer.add_lease(LeaseId::new(u64::MAX).unwrap(), 2_001);

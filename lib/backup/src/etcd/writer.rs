@@ -9,7 +9,9 @@ use bbolt::BucketSize;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{COMPACTIONS, KEYS, LEASES, LeaseRecord, META, REVISION_BYTES, encode_revision};
+use super::{
+    COMPACTIONS, KEYS, LEASES, LeaseRecord, META, RDB_AUTH, REVISION_BYTES, encode_revision,
+};
 use crate::hasher::Hasher;
 
 /// etcd takes the page size from the file, whatever its machine's is.
@@ -37,6 +39,7 @@ const ROW_BYTES: u64 = REVISION_BYTES as u64 + 4 * NUMBER_BYTES + 3 + 5;
 pub struct SnapshotWriter {
     file: bbolt::Writer,
     revision: u64,
+    has_auth: bool,
     /// The revision of the last row, and how many rows had it.
     row_revision: u64,
     rows_in_revision: u64,
@@ -46,19 +49,29 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Starts the snapshot of a store with this revision and size.
-    pub fn new(revision: u64, stats: &Stats) -> io::Result<Self> {
+    /// Starts the snapshot of a store with this revision and size. `has_auth` says whether its
+    /// cluster has auth enabled.
+    pub fn new(revision: u64, stats: &Stats, has_auth: bool) -> io::Result<Self> {
         let mut buckets = vec![BucketSize::default(); FIRST_BUCKETS.len() + MEMBER_BUCKETS.len()];
-        let meta_bytes = COMPACTIONS.iter().map(|key| (key.len() + REVISION_BYTES) as u64).sum();
+        let meta = meta_entries(revision, has_auth);
+        let meta_bytes = meta.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
         buckets.extend([
             BucketSize { entries: stats.rows, bytes: stats.bytes + stats.rows * ROW_BYTES },
             BucketSize { entries: stats.leases, bytes: stats.leases * (8 + 2 * NUMBER_BYTES) },
-            BucketSize { entries: COMPACTIONS.len() as u64, bytes: meta_bytes },
+            BucketSize { entries: meta.len() as u64, bytes: meta_bytes },
         ]);
         let mut file = bbolt::Writer::new(PAGE_BYTES, &buckets);
         FIRST_BUCKETS.iter().for_each(|name| file.end_bucket(name.as_bytes()));
         let hasher = Some(Hasher::start(UNHASHED_BLOBS_MAX)?);
-        Ok(Self { file, revision, row_revision: 0, rows_in_revision: 0, taken_bytes: 0, hasher })
+        Ok(Self {
+            file,
+            revision,
+            has_auth,
+            row_revision: 0,
+            rows_in_revision: 0,
+            taken_bytes: 0,
+            hasher,
+        })
     }
 
     /// The length of the snapshot without its SHA-256.
@@ -94,8 +107,8 @@ impl SnapshotWriter {
     pub fn end_leases(&mut self) {
         self.file.end_bucket(LEASES);
         MEMBER_BUCKETS.iter().for_each(|name| self.file.end_bucket(name.as_bytes()));
-        for key in COMPACTIONS {
-            self.file.put(key, &encode_revision(self.revision, 0));
+        for (key, value) in meta_entries(self.revision, self.has_auth) {
+            self.file.put(key, &value);
         }
         self.file.end_bucket(META);
     }
@@ -114,4 +127,12 @@ impl SnapshotWriter {
         self.taken_bytes += blob.len() as u64;
         Some(blob)
     }
+}
+
+/// Returns the entries of the bucket `meta`, in order.
+fn meta_entries(revision: u64, has_auth: bool) -> Vec<(&'static [u8], Vec<u8>)> {
+    let mut entries = Vec::from(COMPACTIONS.map(|key| (key, encode_revision(revision, 0))));
+    entries.extend(has_auth.then(|| (RDB_AUTH, vec![1])));
+    entries.sort();
+    entries
 }
