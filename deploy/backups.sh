@@ -103,11 +103,11 @@ s3_credentials() {
 # Prints a Compose file that gives each node the settings, with the paths inside its container.
 backup_services() (
     if is_s3 "$RDB_BACKUP_TO"; then
-        mount=$s3_files:/etc/rdb/s3:ro
+        mount=$s3_files:/etc/rdb/s3:ro,z
         RDB_BACKUP_S3_CA=${RDB_BACKUP_S3_CA:+/etc/rdb/s3/ca.crt}
         RDB_BACKUP_S3_CREDENTIALS=$(s3_credentials /etc/rdb/s3)
     else
-        mount=$RDB_BACKUP_TO:/var/backups/rdb
+        mount=$RDB_BACKUP_TO:/var/backups/rdb:z
         RDB_BACKUP_TO=/var/backups/rdb
         for name in ${!RDB_BACKUP_S3_*}; do unset "$name"; done
     fi
@@ -144,8 +144,8 @@ check_backups() {
 
 # nodes_may -r|-w PATH: whether the nodes' user can read or write the path, once it is mounted.
 nodes_may() {
-    docker run --rm --network none --cap-drop ALL --user "$RDB_UID:$RDB_GID" -v "$2:/mounted" \
-        debian:bookworm-slim test "$1" /mounted
+    docker run --rm --network none --cap-drop ALL --security-opt label=disable \
+        --user "$RDB_UID:$RDB_GID" -v "$2:/mounted" debian:bookworm-slim test "$1" /mounted
 }
 
 backups_line() {

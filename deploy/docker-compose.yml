@@ -1,7 +1,7 @@
 # Up to nine nodes behind a proxy on this machine, for Compose v2 and docker-compose 1.29.
 # Start it with ../startupDev.sh, which creates the certificates and directories that this file
 # expects, and saves its variables in $RDB_HOME/rdb/compose.env. COMPOSE_PROFILES selects the nodes
-# that belong to the cluster.
+# that belong to the cluster. The option `z` lets containers use a mount under SELinux.
 
 x-node: &node
   image: ${RDB_IMAGE:-rdb:dev}
@@ -71,9 +71,9 @@ services:
     # startupDev.sh adds the ports of etcd's API in $RDB_HOME/rdb/etcd.yml (see etcd.sh).
     ports: ["127.0.0.1:${RDB_HTTPS_PORT:-443}:8443"]
     volumes:
-      - ${RDB_HOME:?run ./startupDev.sh, or set RDB_HOME to your home directory}/rdb/certs/containers/rdbproxy:/etc/rdb/certs:ro
+      - ${RDB_HOME:?run ./startupDev.sh, or set RDB_HOME to your home directory}/rdb/certs/containers/rdbproxy:/etc/rdb/certs:ro,z
       # The node lists, which change while the containers run (see nodes.sh).
-      - &nodes ${RDB_HOME:?}/rdb/nodes:/etc/rdb/nodes:ro
+      - &nodes ${RDB_HOME:?}/rdb/nodes:/etc/rdb/nodes:ro,z
     stop_grace_period: 25s
     mem_limit: 1g
     # The limit counts threads: up to 64 per HAProxy process. A certificate renewal starts another
@@ -95,8 +95,8 @@ services:
     hostname: rdb_replica_0
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_0}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_0:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_0:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_0:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_0:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_1:
     <<: *node
@@ -105,8 +105,8 @@ services:
     hostname: rdb_replica_1
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_1}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_1:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_1:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_1:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_1:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_2:
     <<: *node
@@ -115,8 +115,8 @@ services:
     hostname: rdb_replica_2
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_2}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_2:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_2:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_2:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_2:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_3:
     <<: *node
@@ -125,8 +125,8 @@ services:
     hostname: rdb_replica_3
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_3}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_3:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_3:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_3:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_3:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_4:
     <<: *node
@@ -135,8 +135,8 @@ services:
     hostname: rdb_replica_4
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_4}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_4:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_4:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_4:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_4:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_5:
     <<: *node
@@ -145,8 +145,8 @@ services:
     hostname: rdb_replica_5
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_5}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_5:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_5:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_5:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_5:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_6:
     <<: *node
@@ -155,8 +155,8 @@ services:
     hostname: rdb_replica_6
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_6}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_6:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_6:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_6:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_6:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_7:
     <<: *node
@@ -165,8 +165,8 @@ services:
     hostname: rdb_replica_7
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_7}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_7:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_7:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_7:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_7:/etc/rdb/certs:ro,z
       - *nodes
   rdb_replica_8:
     <<: *node
@@ -175,8 +175,8 @@ services:
     hostname: rdb_replica_8
     environment: {<<: *node-settings, RDB_NODE_NAME: rdb_replica_8}
     volumes:
-      - ${RDB_HOME:?}/rdb_replica_8:/var/lib/rdb
-      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_8:/etc/rdb/certs:ro
+      - ${RDB_HOME:?}/rdb_replica_8:/var/lib/rdb:z
+      - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_8:/etc/rdb/certs:ro,z
       - *nodes
 
 networks:

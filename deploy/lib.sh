@@ -77,11 +77,12 @@ running() {
     docker ps --quiet --filter "name=^/${RDB_PREFIX:-}$1\$"
 }
 
-# run_as_caller ARGUMENT...: `docker run`, with the caller's access to the mounted files.
+# run_as_caller ARGUMENT...: `docker run`, with the caller's access to the mounted files. Under
+# SELinux they keep their labels, because they may be any of the caller's files.
 run_as_caller() {
     local user=(--user "$RDB_UID:$RDB_GID")
     [ "$(id -u)" -ne 0 ] || user=(--user 0:0 --cap-add DAC_OVERRIDE)
-    docker run --rm --read-only --cap-drop ALL "${user[@]}" "$@"
+    docker run --rm --read-only --cap-drop ALL --security-opt label=disable "${user[@]}" "$@"
 }
 
 # inspect CONTAINER FORMAT: prints nothing if there is no such container.

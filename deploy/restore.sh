@@ -97,7 +97,7 @@ load_backup() {
         backup=$restoring.backup
     fi
     [ $# -eq 0 ] || up "$@"
-    prepare_reader "$backup"
+    prepare_reader "$backup" ro,z
     secret=$(with_identity "${compose[@]}" run --rm -T --name "${RDB_PREFIX:-}rdb_restore" \
         --use-aliases "${reader_options[@]}" "$first" restore "${reader_arguments[@]}" \
         ${restore_flags[@]+"${restore_flags[@]}"} --log-level "$restore_log") ||
@@ -111,7 +111,7 @@ load_backup() {
 # Sets the caller's `backup` to the path or URL of a verified backup.
 choose_backup() {
     say "verifying the backup"
-    prepare_reader "$restore_source"
+    prepare_reader "$restore_source" ro
     backup=$(with_identity run_as_caller -i "${reader_options[@]}" --entrypoint rdbctl \
         "${RDB_IMAGE:-rdb:dev}" backup verify -o plain "${reader_arguments[@]}" \
         ${restore_choice[@]+"${restore_choice[@]}"}) ||
@@ -119,12 +119,12 @@ choose_backup() {
     backup=${backup#/host}
 }
 
-# prepare_reader SOURCE: sets the caller's `reader_options` for the container engine, and
-# `reader_arguments` for the program that reads the source.
+# prepare_reader SOURCE MOUNT_OPTIONS: sets the caller's `reader_options` for the container engine,
+# and `reader_arguments` for the program that reads the source.
 prepare_reader() {
     local name
     if is_s3 "$1"; then
-        reader_options=(-v "$s3_files:/s3:ro")
+        reader_options=(-v "$s3_files:/s3:$2")
         reader_arguments=("$1" ${RDB_BACKUP_S3_ENDPOINT:+"--s3-endpoint=$RDB_BACKUP_S3_ENDPOINT"}
             ${RDB_BACKUP_S3_REGION:+"--s3-region=$RDB_BACKUP_S3_REGION"}
             ${RDB_BACKUP_S3_ADDRESSING:+"--s3-addressing=$RDB_BACKUP_S3_ADDRESSING"}
@@ -136,7 +136,7 @@ prepare_reader() {
             reader_arguments+=("--s3-credentials=$(s3_credentials /s3)")
         fi
     else
-        reader_options=(-v "$1:/host$1:ro")
+        reader_options=(-v "$1:/host$1:$2")
         reader_arguments=("/host$1")
     fi
     [ -z "$restore_identity" ] || reader_arguments+=(--identity /dev/stdin)

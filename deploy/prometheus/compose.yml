@@ -10,6 +10,6 @@ services:
     networks: [cluster]
     ports: ["127.0.0.1:${RDB_PROMETHEUS_PORT:-9090}:9090"]
     volumes:
-      - ./prometheus:/etc/prometheus/shipped:ro
-      - ${RDB_HOME:?run ./startupDev.sh}/rdb/certs/ca.crt:/etc/prometheus/rdb/ca.crt:ro
-      - ${RDB_HOME:?}/rdb/nodes:/etc/prometheus/nodes:ro
+      - ./prometheus:/etc/prometheus/shipped:ro,z
+      - ${RDB_HOME:?run ./startupDev.sh}/rdb/certs/ca.crt:/etc/prometheus/rdb/ca.crt:ro,z
+      - ${RDB_HOME:?}/rdb/nodes:/etc/prometheus/nodes:ro,z

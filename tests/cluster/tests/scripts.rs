@@ -194,7 +194,7 @@ fn backups_stay_on_until_they_are_turned_off() {
     let machine = Machine::new();
     printed(machine.start().env("RDB_BACKUP_TO", "it's $5").env("RDB_BACKUP_RECIPIENTS", "age1a"));
     let services = machine.read("rdb/backup.yml");
-    assert!(services.contains("/it''s $$5:/var/backups/rdb'"), "{services}");
+    assert!(services.contains("/it''s $$5:/var/backups/rdb:z'"), "{services}");
     printed(machine.script("stopDev.sh", "").args(["--volumes", "--yes"]));
     assert!(printed(&mut machine.script("startupDev.sh", "")).contains("it's $5, encrypted"));
     printed(machine.start().env("RDB_NODES", "2"));
