@@ -220,6 +220,8 @@ write_variables() {
 
 build() {
     local binaries=$1 context
+    # An attestation gives even a cached build a new image id, and Compose would replace every node.
+    export BUILDX_NO_DEFAULT_ATTESTATIONS=1
     start_build_log
     if [ -n "$binaries" ]; then
         base_images debian:bookworm-slim
