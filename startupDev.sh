@@ -189,6 +189,17 @@ check_port() {
         fail "port $port is in use by another program" \
             "choose another one: RDB_HTTPS_PORT=8443 ./startupDev.sh"
     fi
+    warn_of_privileged_port
+}
+
+# This is no error, because the engine may have been given the capability to bind such ports.
+warn_of_privileged_port() {
+    local first
+    first=$(cat /proc/sys/net/ipv4/ip_unprivileged_port_start 2>/dev/null) || return 0
+    if [ "$port" -lt "$first" ] && is_rootless; then
+        say "warning: by default, a rootless engine cannot publish port $port"
+        say "   hint: choose one from $first on: RDB_HTTPS_PORT=8443 ./startupDev.sh"
+    fi
 }
 
 is_listening() {
@@ -295,7 +306,9 @@ start() {
 }
 
 up() {
-    "${compose[@]}" up -d --no-build "$@" >&2
+    "${compose[@]}" up -d --no-build "$@" >&2 && return
+    warn_of_privileged_port
+    return 1
 }
 
 # Replacing the proxy briefly closes its port, and an old gateway works with newer nodes. So the

@@ -44,12 +44,16 @@ read_variables() {
 choose_owner() {
     local uid gid
     uid=$(id -u) gid=$(id -g)
-    if grep -qiE '^ *rootless(: true)?$' <<<"$(docker info 2>/dev/null)"; then
+    if is_rootless; then
         uid=0 gid=0
     elif [ "$uid" -eq 0 ]; then
         uid=10001 gid=10001
     fi
     export RDB_UID=${RDB_UID:-$uid} RDB_GID=${RDB_GID:-$gid}
+}
+
+is_rootless() {
+    grep -qiE '^ *rootless(: true)?$' <<<"$(docker info 2>/dev/null)"
 }
 
 choose_compose() {

@@ -56,7 +56,7 @@ build*)
     echo "error: no space left" >&2
     exit 1
     ;;
-ps*rdbproxy*) echo running ;;
+ps*rdbproxy*) echo "${PROXY-running}" ;;
 *"backup verify"*) echo "$CHOSEN" ;;
 *"rdb_replica_0 restore"*) touch "$RDB_HOME/rdb_replica_0/identity"; exit "${RESTORE_EXIT:-0}" ;;
 port*) echo "2379/tcp -> 127.0.0.1:$PUBLISHED" ;;
@@ -259,6 +259,19 @@ fn containers_run_as_uid_0_only_in_a_rootless_engine() {
     assert!(machine.compose_of("stopDev.sh", " Security Options:\n  rootless").starts_with("0 "));
     assert!(machine.compose_of("stopDev.sh", "  security:\n    rootless: true").starts_with("0 "));
     assert!(!machine.compose_of("stopDev.sh", "    rootless: false").starts_with("0 "));
+}
+
+#[test]
+fn a_rootless_engine_gets_a_hint_for_a_privileged_port() {
+    let machine = Machine::new();
+    let first = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap();
+    let is_privileged = first.trim().parse::<u16>().unwrap() > 1;
+    for (info, expected) in [("rootless", is_privileged), ("Debian", false)] {
+        let mut start = machine.start();
+        start.env("INFO", info).env("PROXY", "").env("RDB_HTTPS_PORT", "1");
+        let stderr = String::from_utf8(start.output().unwrap().stderr).unwrap();
+        assert_eq!(stderr.contains("cannot publish port 1\n"), expected, "{stderr}");
+    }
 }
 
 #[test]
