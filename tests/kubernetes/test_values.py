@@ -30,6 +30,8 @@ REJECTED = [
     ({"image.tag": 1234e56}, "image.tag"),
     ({"image.repository": "rdb:1"}, "image.tag"),
     ({"persistence.size": "10GB"}, "size"),
+    ({"restore.bumpRevision": -1}, "bumpRevision"),
+    ({"restore.bumpRevision": "many"}, "bumpRevision"),
     ({"zones.count": 3}, "zones.enabled"),
     ({"zones.enabled": True, "zones.count": 4}, "zones.count"),
     ({"readinessProbe.enabled": True}, "enabled"),
@@ -67,6 +69,7 @@ FEATURES = {
         "ignoreClusters": ["my-successor"],
         "identitySecret": "my-identity",
         "keepTokens": True,
+        "bumpRevision": 1000000000,
     },
     "s3": {"endpoint": "https://my-s3.test", "credentialsSecret": "my-keys", "caSecret": "my-root"},
     "settings.https.allowed_origins": ["https://my-page.test"],
@@ -173,6 +176,12 @@ class Values(unittest.TestCase):
 
     def test_tag_of_digits_stays_as_it_is(self):
         self.assertIn('"rdb:20270105"', render_file("image: {tag: 20270105}"))
+
+    def test_bump_is_passed_in_digits_and_only_if_set(self):
+        self.assertNotIn("--bump-revision", render_file("restore: {from: /backups}"))
+        for bump in (0, 10**9, 2**52):
+            manifests = render_file(f"restore: {{from: /backups, bumpRevision: {bump}}}")
+            self.assertEqual(re.findall(r"--bump-revision=(\S+)", manifests), [str(bump)])
 
     def test_global_values_apply_only_on_request(self):
         values = {"global": {"imageRegistry": "my-mirror.test", "storageClass": "my-disks"}}

@@ -88,7 +88,7 @@ backup:
 
 # Applies only while no cluster exists, so it may stay set afterwards.
 restore:
-  # A destination such as s3://BUCKET/PREFIX, or one backup in it.
+  # A destination such as s3://BUCKET/PREFIX, one backup in it, or an etcd snapshot.
   from: ""
   # Use the newest backup at or before this time, such as "2027-01-05T10:00:00Z".
   at: ""
@@ -100,6 +100,9 @@ restore:
   identitySecret: ""
   # Keeps the backup's tokens valid, including those that were revoked after it was taken.
   keepTokens: false
+  # Continues the revisions this far above the larger of 2^40 and the saved revision, such as
+  # 1000000000. Without it they get 16 digits, which Lua clients of etcd's API round.
+  bumpRevision: null
 
 # For the recovery from a lost majority.
 recovery:

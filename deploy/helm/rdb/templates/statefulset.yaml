@@ -53,6 +53,10 @@ spec:
             {{- if .Values.restore.keepTokens }}
             - --keep-tokens
             {{- end }}
+            {{- if not (kindIs "invalid" .Values.restore.bumpRevision) }}
+            {{- /* Helm reads numbers as floats, and would print 1e+09. */}}
+            - --bump-revision={{ int64 .Values.restore.bumpRevision }}
+            {{- end }}
             {{- include "rdb.nodeFlags" . | indent 12 }}
           {{- include "rdb.nodeContainer" . | nindent 10 }}
             {{- if .Values.restore.identitySecret }}
