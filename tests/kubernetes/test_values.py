@@ -29,7 +29,7 @@ REJECTED = [
     ({"replicaCount": 2}, "replicaCount"),
     ({"image.tag": 1234e56}, "image.tag"),
     ({"image.repository": "rdb:1"}, "image.tag"),
-    ({"persistence.size": "10GB"}, "size"),
+    ({"persistence.size": "10 gigs"}, "size"),
     ({"restore.bumpRevision": -1}, "bumpRevision"),
     ({"restore.bumpRevision": "many"}, "bumpRevision"),
     ({"zones.count": 3}, "zones.enabled"),
@@ -182,6 +182,12 @@ class Values(unittest.TestCase):
         for bump in (0, 10**9, 2**52):
             manifests = render_file(f"restore: {{from: /backups, bumpRevision: {bump}}}")
             self.assertEqual(re.findall(r"--bump-revision=(\S+)", manifests), [str(bump)])
+
+    def test_sizes_take_the_forms_of_the_settings(self):
+        for size, volume in [("1.5GiB", "1.5Gi"), ("1.5Gi", "1.5Gi"), ("4GB", "4G")]:
+            manifests = render({"persistence.size": size, "settings.limits.memory": size})
+            self.assertEqual(re.findall(r'storage: "(.*)"', manifests), [volume])
+            self.assertEqual(re.findall(r'--limits-memory=(.*)"', manifests), [size])
 
     def test_global_values_apply_only_on_request(self):
         values = {"global": {"imageRegistry": "my-mirror.test", "storageClass": "my-disks"}}

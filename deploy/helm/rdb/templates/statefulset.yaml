@@ -112,4 +112,4 @@ spec:
         storageClassName: {{ ternary "" . (eq . "-") | quote }}
         {{- end }}
         resources:
-          requests: {storage: {{ quote .Values.persistence.size }}}
+          requests: {storage: {{ trimSuffix "B" .Values.persistence.size | quote }}}
