@@ -44,7 +44,9 @@ export function card({ id, title, actions }, ...body) {
 export function table(items, keyOf, columns) {
   const head = columns.map((it) => h("th", { scope: "col", class: it.class }, it.title));
   const rows = items.map((item) => {
-    const cells = columns.map((it) => h("td", { class: it.class }, it.cell(item)));
+    const cells = columns.map(({ title, cell, class: kind }) =>
+      h("td", { class: kind, "data-title": typeof title === "string" && title }, cell(item)),
+    );
     return h("tr", { "data-key": keyOf(item) }, cells);
   });
   return h("div", "table", h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, rows)));
