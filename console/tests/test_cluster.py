@@ -26,7 +26,7 @@ class Failures(ConsoleTest):
         self.page.see_all(".replica.leader", ["leader"] * 3)
         self.page.see_all(".replica.follower", ["follower"] * 6)
         self.page.gone("#zones, .zone")
-        self.page.see("#chart-disk .reading", "iB")
+        self.page.see("#chart-disk .reading", "%")
         self.page.see(".node-heading .release", re.compile(r"rdb \d+\.\d+"))
 
         def charts_show_requests():

@@ -110,9 +110,10 @@ class Shell(ConsoleTest):
 
     def test_rates_leave_out_nodes_that_restarted_or_are_missing(self):
         def node(name, started, uptime, requests, errors, fast):
-            times = {"started_ms": started, "uptime_ms": uptime, "used_bytes": requests // 100}
+            times = {"started_ms": started, "uptime_ms": uptime}
+            disk = {"used_bytes": requests, "free_bytes": 5000}
             counts = {"requests": requests, "errors": errors, "latency_buckets": [fast, requests]}
-            return {"name": name, "stats": times | counts}
+            return {"name": name, "stats": times | disk | counts}
 
         before = [node("a", 1, 1000, 50, 1, 50), node("b", 1, 1000, 900, 9, 0)]
         before.append(node("c", 1, 1000, 70, 0, 0))

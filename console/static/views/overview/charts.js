@@ -1,7 +1,7 @@
 // Draws the live charts of requests, latency, errors and disk.
 
 import { h, patch, svg } from "../../lib/dom.js";
-import { clock, duration, NONE, number, size } from "../../lib/format.js";
+import { clock, duration, NONE, number } from "../../lib/format.js";
 
 /** @import { Sample } from "./samples.js" */
 
@@ -11,6 +11,7 @@ import { clock, duration, NONE, number, size } from "../../lib/format.js";
  * @property {string} title
  * @property {(value: number) => string} format
  * @property {(highest: number) => number} top Returns the end of the vertical axis.
+ * @property {string} [topMeans] Explains the end of the vertical axis.
  */
 
 /** @param {number} value */
@@ -19,21 +20,27 @@ const perSecond = (value) => `${number(value)}/s`;
 /** @param {number} ms */
 const latency = (ms) => (ms < 1000 ? `${number(ms)} ms` : `${number(ms / 1000)} s`);
 
+/** @param {number} share */
+const percent = (share) => (share < 0.1 ? "<0.1%" : `${number(Math.round(share * 10) / 10)}%`);
+
 /** @param {number} highest */
 function decimalTop(highest) {
   const power = 10 ** Math.floor(Math.log10(Math.max(highest, 1)));
   return power * ([1, 2, 5].find((step) => step * power >= highest) ?? 10);
 }
 
-/** @param {number} highest */
-const binaryTop = (highest) => 2 ** Math.ceil(Math.log2(Math.max(highest * 1.1, 1024)));
-
 /** @type {Chart[]} */
 const CHARTS = [
   { measure: "requests", title: "Requests", format: perSecond, top: decimalTop },
   { measure: "p99", title: "Latency, p99", format: latency, top: decimalTop },
   { measure: "errors", title: "Errors", format: perSecond, top: decimalTop },
-  { measure: "disk", title: "Disk, fullest node", format: size, top: binaryTop },
+  {
+    measure: "disk",
+    title: "Disk, fullest node",
+    format: percent,
+    top: () => 100,
+    topMeans: "data + free",
+  },
 ];
 
 /** The time axis starts with this length, and grows with the samples. */
@@ -49,7 +56,7 @@ export function charts(samples) {
  * @param {Chart} chart
  * @param {Sample[]} samples
  */
-function chart({ measure, title, format, top: topOf }, samples) {
+function chart({ measure, title, format, top: topOf, topMeans }, samples) {
   const end = samples.at(-1)?.time ?? 0;
   const span = Math.max(end - (samples[0]?.time ?? 0), SPAN_MIN_MS);
   const top = topOf(Math.max(0, ...samples.map((it) => it[measure] ?? 0)));
@@ -82,7 +89,7 @@ function chart({ measure, title, format, top: topOf }, samples) {
     { class: "card chart", id: `chart-${measure}` },
     h("figcaption", {}, title),
     h("div", "reading", latest),
-    h("small", "top", format(top)),
+    h("small", "top", format(top), topMeans && ` = ${topMeans}`),
     h("div", { class: "plot", onpointermove: readOut, onpointerleave: readOut }, plot),
     h("div", "axis", h("small", {}, `${duration(span)} ago`), h("small", {}, "now")),
   );

@@ -9,7 +9,7 @@
  * @property {number | null} requests Per second.
  * @property {number | null} errors Per second.
  * @property {number | null} p99 In milliseconds; `null` without requests.
- * @property {number | null} disk The most bytes that a responding node uses.
+ * @property {number | null} disk The largest `diskShare` of a responding node.
  */
 
 /** How long samples are kept. */
@@ -53,14 +53,22 @@ export function measure(earlier, { nodes, latency_bounds_ms: bounds }) {
   /** @param {(counters: Counters) => number} of */
   const rate = (of) => sum(intervals.map(({ from, to, seconds }) => (of(to) - of(from)) / seconds));
   const buckets = bounds.map((_, at) => increase((it) => it.latency_buckets[at] ?? 0) ?? 0);
-  // A sum would fall whenever a node stops responding, which looks like a loss of data.
-  const used = nodes.flatMap(({ stats }) => (stats ? [stats.used_bytes] : []));
+  const shares = nodes.flatMap(({ stats }) => (stats && diskShare(stats)) ?? []);
   return {
     requests: rate((it) => it.requests),
     errors: rate((it) => it.errors),
     p99: percentile99(bounds, buckets, increase((it) => it.requests) ?? 0),
-    disk: used.length > 0 ? Math.max(...used) : null,
+    disk: shares.length > 0 ? Math.max(...shares) : null,
   };
+}
+
+/**
+ * Returns the data's percentage of the space that it can take, or `null` if that is unknown.
+ * Nodes do not report the size of their disk, so other files on it only reduce the free space.
+ * @param {Counters} counters
+ */
+function diskShare({ used_bytes: used, free_bytes: free }) {
+  return used + free > 0 ? (100 * used) / (used + free) : null;
 }
 
 /** @param {number[]} values */
