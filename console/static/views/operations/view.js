@@ -107,7 +107,9 @@ function nodeChanges({ name: subject, state }) {
   const remove = {
     verb: "Remove",
     effect:
-      "The node leaves the cluster for good. It can return only with an empty data directory.",
+      "The node leaves the cluster for good. It can return only with an empty data directory. " +
+      "Unless it returns, delete it afterwards from peer.seeds on every node and from every " +
+      "gateway's list of nodes.",
     request: changes.removeNode(subject),
     danger: true,
   };
