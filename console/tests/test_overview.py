@@ -1,6 +1,7 @@
 """The overview's disk chart and notices."""
 
 from browser import ConsoleTest
+from cluster import until
 
 MIB, GIB = 2**20, 2**30
 
@@ -35,3 +36,21 @@ class Overview(ConsoleTest):
             self.assertEqual(self.page.run(HEIGHT), height)
         self.page.run(MOCK_DISKS, [(0, 0)])
         self.page.see_all("#chart-disk .reading", ["\N{EN DASH}"])
+
+
+class Notices(ConsoleTest):
+    CLUSTER = (4, "--set=cluster.replicas=3", "--groups=1")
+
+    def test_notices_about_the_configuration_are_listed(self):
+        config = self.cluster.data / "node-0.toml"
+        original = config.read_text()
+        for change in ["drain", "remove"]:
+            self.cluster.rdbctl("node", change, "rdb_replica_3")
+        until("`rdb dev` to update the seeds", lambda: config.read_text() != original)
+        config.write_text(original + '[storage]\ndisk_reserve = "256MiB"\n')
+
+        self.visit("overview")
+        self.page.see("#problems .info", "the seeds name the removed node rdb_replica_3")
+        self.page.see("#problems .info", "rdb_replica_0: storage.disk_reserve changed")
+        config.write_text("invalid")
+        self.page.see("#problems .info code", "rdb config check")
