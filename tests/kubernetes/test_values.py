@@ -187,7 +187,7 @@ class Values(unittest.TestCase):
         for size, volume in [("1.5GiB", "1.5Gi"), ("1.5Gi", "1.5Gi"), ("4GB", "4G")]:
             manifests = render({"persistence.size": size, "settings.limits.memory": size})
             self.assertEqual(re.findall(r'storage: "(.*)"', manifests), [volume])
-            self.assertEqual(re.findall(r'--limits-memory=(.*)"', manifests), [size])
+            self.assertIn(f'"--limits-memory={size}"', manifests)
 
     def test_global_values_apply_only_on_request(self):
         values = {"global": {"imageRegistry": "my-mirror.test", "storageClass": "my-disks"}}
