@@ -34,12 +34,14 @@ have changed are restarted one at a time, so that the cluster stays available.
   --auth                enable auth: requests need a token, and an admin token is saved
                         in $RDB_HOME/rdb/admin.token
   --binaries DIRECTORY  use rdb and rdbctl from DIRECTORY instead of building them
-  --restore SOURCE      create the cluster from a backup file, or from the newest backup in a
-                        directory or in s3://BUCKET/PREFIX; never overwrites data
+  --restore SOURCE      create the cluster from a backup file, an etcd snapshot, or the newest
+                        backup in a directory or in s3://BUCKET/PREFIX; never overwrites data
     --at TIME           use the newest backup at or before TIME, such as 2027-01-05T10:00:00Z
     --cluster ID        use this cluster's backups, if SOURCE has those of several
     --identity FILE     decrypt the backup with this age key
     --keep-tokens       keep the backup's tokens valid
+    --bump-revision N   continue the revisions N above the larger of 2^40 and the saved one
+    --into COLLECTION   the collection for an etcd snapshot's keys [default: etcd]
   --help                print this help
 
 Environment variables:
@@ -76,7 +78,7 @@ main() {
             binaries=$2
             shift
             ;;
-        --restore | --at | --cluster | --identity)
+        --restore | --at | --cluster | --identity | --bump-revision | --into)
             [ -n "${2:-}" ] || fail "$1 needs a value" "./startupDev.sh --help"
             set_restore_option "$1" "$2"
             shift

@@ -9,7 +9,7 @@
 # Shows warnings, and what the node waits for.
 readonly restore_log=warn,raft::node=info,openraft=error,server::auth=error
 
-restore_source='' restore_identity='' restore_choice=() restore_flags=()
+restore_source='' restore_identity='' restore_into='' restore_choice=() restore_flags=()
 
 # set_restore_option FLAG [VALUE]
 set_restore_option() {
@@ -24,6 +24,14 @@ set_restore_option() {
             fail "cannot read the file after --identity" "pass the file that age-keygen wrote"
         ;;
     --keep-tokens) restore_flags+=("$1") ;;
+    --bump-revision)
+        # `rdb restore` would reject it only after the other nodes have started.
+        if [[ ! $2 =~ ^[0-9]{1,16}$ ]] || [ "$2" -gt $((1 << 52)) ]; then
+            fail "--bump-revision is '$2'" "pass a number up to 2^52, such as 1000000000"
+        fi
+        restore_flags+=("$1" "$2")
+        ;;
+    --into) restore_into=$2 restore_flags+=("$1" "$2") ;;
     *) restore_choice+=("$1" "$2") ;;
     esac
 }
@@ -40,7 +48,8 @@ check_restore() {
     readonly restoring=$RDB_HOME/rdb/restoring
     resumed_backup=''
     [[ -n $restore_source || -z $restore_identity${restore_choice[*]:-}${restore_flags[*]:-} ]] ||
-        fail "--at, --cluster, --identity and --keep-tokens need --restore" "./startupDev.sh --help"
+        fail "--at, --cluster, --identity, --keep-tokens, --bump-revision and --into need --restore" \
+            "./startupDev.sh --help"
     if [ -f "$restoring" ] && cluster_exists; then
         { IFS= read -r arguments && IFS= read -r resumed_backup; } <"$restoring"
         [ "$arguments" = "$(restore_arguments)" ] ||
@@ -58,7 +67,7 @@ check_restore() {
         check_mountable "$restore_source"
         [ -f "${resumed_backup:-$restore_source}" ] || [ -d "${resumed_backup:-$restore_source}" ] ||
             fail "there is no file or directory ${resumed_backup:-$restore_source}" \
-                "restore a backup file, a directory of backups, or s3://BUCKET/PREFIX"
+                "restore a backup file, an etcd snapshot, a directory of backups, or s3://BUCKET/PREFIX"
     fi
 }
 
@@ -108,15 +117,46 @@ load_backup() {
     say "see $token"
 }
 
-# Sets the caller's `backup` to the path or URL of a verified backup.
+# Sets the caller's `backup` to the path or URL of a verified backup or etcd snapshot.
 choose_backup() {
     say "verifying the backup"
     prepare_reader "$restore_source" ro
-    backup=$(with_identity run_as_caller -i "${reader_options[@]}" --entrypoint rdbctl \
-        "${RDB_IMAGE:-rdb:dev}" backup verify -o plain "${reader_arguments[@]}" \
-        ${restore_choice[@]+"${restore_choice[@]}"}) ||
+    if backup=$(verify_backup); then
+        [ -z "$restore_into" ] ||
+            fail "--into is only for an etcd snapshot" "leave it out to restore a backup of rdb"
+        backup=${backup#/host}
+    elif [ "$backup" = etcd ] && verify_snapshot; then
+        backup=$restore_source
+    else
         fail "cannot restore $restore_source; no node was started" "see the error above"
-    backup=${backup#/host}
+    fi
+}
+
+# Prints the chosen backup. For an etcd snapshot, it prints `etcd` instead of the error, and fails.
+verify_backup() {
+    local line
+    read_source backup verify -o plain "${reader_arguments[@]}" \
+        ${restore_choice[@]+"${restore_choice[@]}"} 2>&1 >&3 |
+        while IFS= read -r line; do
+            case $line in
+            *' is an etcd snapshot'*) echo etcd && cat >/dev/null ;;
+            *) say "$line" ;;
+            esac
+        done
+} 3>&1
+
+# `rdbctl import` reads neither S3 nor encrypted files, so only `rdb restore` verifies those.
+verify_snapshot() {
+    if is_s3 "$restore_source" || [ -n "$restore_identity" ]; then return; fi
+    # The bump only silences a note that does not apply to a restore.
+    read_source import --dry-run --bump-revision 0 ${restore_into:+"--into=$restore_into"} \
+        "${reader_arguments[0]}" >/dev/null
+}
+
+# read_source ARGUMENT...: runs rdbctl with access to the source.
+read_source() {
+    with_identity run_as_caller -i "${reader_options[@]}" --entrypoint rdbctl \
+        "${RDB_IMAGE:-rdb:dev}" "$@"
 }
 
 # prepare_reader SOURCE MOUNT_OPTIONS: sets the caller's `reader_options` for the container engine,
@@ -139,6 +179,8 @@ prepare_reader() {
         reader_options=(-v "$1:/host$1:$2")
         reader_arguments=("/host$1")
     fi
+    # A compressed, encrypted or remote etcd snapshot is unpacked in this temporary volume.
+    reader_options+=(-v /tmp)
     [ -z "$restore_identity" ] || reader_arguments+=(--identity /dev/stdin)
 }
 

@@ -10,7 +10,7 @@ use archive::{Location, S3Options};
 use serde_json::Value;
 use tests::compose::{Compose, fails, printed};
 use tests::deadline::until;
-use tests::{Command as Request, Protocol, readme};
+use tests::{Command as Request, Protocol, etcd, readme};
 
 use crate::{Coverage, proxy};
 
@@ -28,6 +28,27 @@ async fn directories_are_restored_and_recovered() {
 async fn soak_named_volumes_are_restored_and_recovered() {
     let compose = Compose::prepare().with_variable("RDB_VOLUMES", "named");
     restore_and_recover(compose, Coverage::Full).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compressed_etcd_snapshot_is_restored_with_a_bump() {
+    let compose = Compose::prepare().with_variable("RDB_NODES", "3");
+    let source = etcd::Etcd::start();
+    for words in [["put", "a", "saved"], ["snapshot", "save", "etcd.db"]] {
+        let mut etcdctl = etcd::command(compose.home(), "etcdctl");
+        printed(etcdctl.args(["--endpoints", source.url()]).args(words));
+    }
+    printed(Command::new("gzip").arg(compose.home().join("etcd.db")));
+    let mut start = compose.startup();
+    start.arg("--restore").arg(compose.home().join("etcd.db.gz"));
+    printed(start.args(["--into", "events", "--bump-revision", "1000000000"]));
+
+    let base = format!("https://localhost:{}", compose.events_port());
+    let client = tests::Client::new(&base, &compose.certificate("ca.crt"), Protocol::Http1);
+    let range = client.request("POST", "/v3/kv/range", r#"{"key":"YQ=="}"#).await.unwrap().json();
+    assert_eq!(range["kvs"][0]["value"], "c2F2ZWQ=", "{range}");
+    let revision: u64 = range["header"]["revision"].as_str().unwrap().parse().unwrap();
+    assert_eq!((revision - (1 << 40)) / 1_000, 1_000_000, "{range}");
 }
 
 async fn restore_and_recover(compose: Compose, coverage: Coverage) {

@@ -57,6 +57,8 @@ build*)
     exit 1
     ;;
 ps*rdbproxy*) echo "${PROXY-running}" ;;
+*"backup verify"*.db) echo "error: it is an etcd snapshot, not a backup" >&2; exit 1 ;;
+*"import --dry-run"*damaged.db) exit 1 ;;
 *"backup verify"*) echo "$CHOSEN" ;;
 *"rdb_replica_0 restore"*) touch "$RDB_HOME/rdb_replica_0/identity"; exit "${RESTORE_EXIT:-0}" ;;
 port*) echo "2379/tcp -> 127.0.0.1:$PUBLISHED" ;;
@@ -251,6 +253,28 @@ fn a_restore_resumes_with_the_same_backup_and_overwrites_nothing() {
     assert!(machine.read("calls").contains("second.backup"));
     let kept = fs::read_dir(machine.0.path().join("rdb/removed")).unwrap().flatten();
     assert_eq!(kept.filter(|kept| kept.path().join("identity").exists()).count(), 1);
+}
+
+#[test]
+fn a_restore_checks_a_snapshot_and_its_options_before_any_node_starts() {
+    let machine = Machine::new();
+    let restore = |file: &str, options: &[&str]| {
+        fs::write(machine.0.path().join(file), "").unwrap();
+        let mut start = machine.start();
+        start.args(["--restore", file]).args(options);
+        start
+    };
+    fails(machine.start().args(["--bump-revision", "1"]), "need --restore");
+    for wrong in ["1e9", "-1", "4503599627370497"] {
+        fails(&mut restore("etcd.db", &["--bump-revision", wrong]), "pass a number");
+    }
+    fails(&mut restore("rdb.backup", &["--into", "events"]), "only for an etcd snapshot");
+    fails(&mut restore("damaged.db", &[]), "no node was started");
+    assert!(!machine.read("calls").contains("rdb_replica_0 restore"));
+
+    printed(&mut restore("etcd.db", &["--bump-revision", "1000000000", "--into", "events"]));
+    let calls = machine.read("calls");
+    assert!(calls.contains("/etcd.db --bump-revision 1000000000 --into events "), "{calls}");
 }
 
 #[test]
