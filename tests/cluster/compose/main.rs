@@ -25,6 +25,8 @@ mod renewal;
 #[cfg(test)]
 mod resizing;
 #[cfg(test)]
+mod single_etcd;
+#[cfg(test)]
 mod upgrades;
 
 /// How many cases a check covers.
