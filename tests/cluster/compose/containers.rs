@@ -3,9 +3,11 @@
 use std::process::Command;
 use std::time::Duration;
 
-use tests::NODES;
 use tests::compose::{Compose, printed};
 use tests::raw::{Raw, request};
+use tests::{NODES, readme};
+
+use crate::proxy;
 
 pub fn nothing_is_exposed(compose: &Compose) {
     for name in (0..NODES).map(|n| compose.node(n)).chain([compose.proxy()]) {
@@ -34,6 +36,24 @@ pub fn running_files_can_be_inspected(compose: &Compose) {
     for heading in ["identity", "log", "state"] {
         assert!(shown.lines().any(|line| line == heading), "{shown}");
     }
+}
+
+/// Runs the recipes of docs/operations/lmdb-tools.md, and checks that they show a new row.
+pub async fn lmdb_tools_show_the_newest_row(compose: &Compose) {
+    let value = "written-for-the-dump";
+    // Some of these keys are in group 1. The count waits until the node has applied them.
+    let prelude = format!(
+        "{}\nfor key in {{a..z}}; do docker exec rdb_replica_0 rdbctl put dump $key {value}; done\n\
+         docker exec rdb_replica_0 rdbctl count dump",
+        proxy::names()
+    );
+    let page = readme::page("docs/operations/lmdb-tools.md")
+        .replace("`database=rows`", &format!("`database=rows` and `{value}`"));
+    let lines = readme::parse(&page, "```sh containers");
+    assert!(lines.len() >= 9, "{lines:?}");
+    let check = || readme::check(&lines, &mut compose.shell(), compose.home(), &prelude);
+    tokio::task::block_in_place(check);
+    compose.wait_healthy().await;
 }
 
 pub fn another_home_replaces_nothing(compose: &Compose) {

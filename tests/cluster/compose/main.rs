@@ -74,6 +74,7 @@ mod tests {
         progress("serves");
         proxy::the_printed_line_works(&printed);
         proxy::the_manual_is_true(&compose).await;
+        containers::lmdb_tools_show_the_newest_row(&compose).await;
         progress("manual");
         proxy::the_printed_etcdctl_line_works(&printed);
         proxy::each_etcd_port_has_its_store(&compose).await;

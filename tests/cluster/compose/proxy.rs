@@ -75,7 +75,7 @@ pub async fn the_manual_is_true(compose: &Compose) {
     let mut replacements = replacements();
     replacements.push(("localhost:9090".to_owned(), format!("localhost:{port}")));
     let lines = readme::manual("```sh containers", &replacements);
-    assert!(lines.len() >= 30, "{lines:?}");
+    assert!(lines.len() >= 25, "{lines:?}");
     let mut shell = compose.shell();
     shell.env("RDB_PROMETHEUS_IMAGE", "rdb-prometheus:test").env("RDB_PROMETHEUS_PORT", port);
     let check = || readme::check(&lines, &mut shell, compose.home(), &names());
