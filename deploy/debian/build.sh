@@ -42,10 +42,10 @@ install -D -m 644 -t "$tree/usr/lib/systemd/system" "$here"/{rdb,rdb-gateway}.se
 install -D -t "$share/rdb" "$here/haproxy-config"
 install -D -m 644 -t "$share/rdb" "$here"/../haproxy.{cfg,lua}
 install -D -m 644 -t "$share/rdb/errors" "$here"/../errors/*.http
+install -D -m 644 -t "$share/rdb/prometheus" "$here"/../prometheus/{alerts,prometheus}.yml
+install -D -m 644 -t "$share/rdb/grafana" "$here/../grafana/rdb.json"
 install -D -m 644 -t "$share/doc/rdb" "$here/README.Debian"
-for section in operations reference; do
-    install -D -m 644 -t "$share/doc/rdb/$section" "$here/../../docs/$section"/*.md
-done
+"$here/manual.sh" "$share/doc/rdb"
 "$here/copyright.sh" >"$share/doc/rdb/copyright"
 gzip -9n <"$here/../../CHANGELOG.md" >"$share/doc/rdb/NEWS.gz"
 
