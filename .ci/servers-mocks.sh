@@ -36,21 +36,34 @@ apt-get() {
     done
 }
 
-# Stops a unit, or verifies a stopped one and runs its ExecStart with its user and environment, but
-# no sandbox.
+# Knows only the commands that the pages use. Nothing restarts a unit that has failed.
 systemctl() {
-    local name=${*: -1} unit warnings user group mask directory
-    if [ "$1" = stop ]; then
-        local pid
-        pid=$(cat "/run/$name.pid") && kill "$pid" || return
-        while [ -e "/proc/$pid" ]; do sleep 0.1; done
-        return 0
-    fi
-    [[ $* =~ ^(enable --now|start|restart)\ "$name"$ ]] || return
-    if [ "$1" = restart ] && [ -e "/proc/$(cat "/run/$name.pid" 2>/dev/null || echo none)" ]; then
-        systemctl stop "$name" || return
-    fi
-    unit=/lib/systemd/system/$name.service
+    local name
+    case $* in
+    'stop '*) stop_unit "$2" ;;
+    'start '*) start_unit "$2" ;;
+    'restart '*) stop_unit "$2" && start_unit "$2" ;;
+    'enable --now '*) start_unit "$3" ;;
+    'disable --now '*) for name in "${@:3}"; do stop_unit "$name" || return; done ;;
+    *) return 1 ;;
+    esac
+}
+
+unit_runs() {
+    [ -s "/run/$1.pid" ] && [ -e "/proc/$(cat "/run/$1.pid")" ]
+}
+
+stop_unit() {
+    [ -e "/lib/systemd/system/$1.service" ] || return
+    if unit_runs "$1"; then kill "$(cat "/run/$1.pid")"; fi
+    while unit_runs "$1"; do sleep 0.1; done
+    rm -f "/run/$1.pid"
+}
+
+# Verifies a unit, and runs its ExecStart with its user and environment, but no sandbox.
+start_unit() {
+    local name=$1 unit=/lib/systemd/system/$1.service warnings user group mask directory
+    if unit_runs "$name"; then return 0; fi
     # An unknown setting is only a warning.
     if ! warnings=$(systemd-analyze verify --man=no "$unit" 2>&1) ||
         [[ $warnings == *"$name.service"* ]]; then
@@ -64,9 +77,34 @@ systemctl() {
     [ -z "$directory" ] || rm -rf "/run/$directory"
     [ -z "$directory" ] || install -d -o "${user:-root}" -g "${group:-root}" "/run/$directory"
     unit_setting "$unit" ExecStart | sed "s/^/umask ${mask:-022}; exec /" >"/run/$name.sh"
-    eval "exec setpriv --reuid ${user:-root} --regid ${group:-root} --init-groups \
-        env -i -C / $(unit_setting "$unit" Environment) sh /run/$name.sh" >>"/run/$name.log" 2>&1 &
-    echo $! >"/run/$name.pid"
+    spawn "$name" "$(unit_setting "$unit" Type)" "exec setpriv --reuid ${user:-root} \
+        --regid ${group:-root} --init-groups env -i -C / NOTIFY_SOCKET=/run/$name.notify \
+        $(unit_setting "$unit" Environment) sh /run/$name.sh </dev/null >>/run/$name.log 2>&1"
+}
+
+# spawn NAME TYPE COMMAND: starts the command in the background. With the type notify, it fails if
+# the command exits before it has sent READY=1, or at systemd's default timeout.
+spawn() {
+    perl -MSocket -MPOSIX=WNOHANG - "$@" <<'PERL'
+my ($name, $type, $command) = @ARGV;
+my $path = "/run/$name.notify";
+unlink $path;
+socket(my $socket, AF_UNIX, SOCK_DGRAM, 0) or die "socket: $!";
+bind($socket, pack_sockaddr_un($path)) && chmod(0666, $path) or die "$path: $!";
+my $pid = fork() // die "fork: $!";
+exec "bash", "-c", $command unless $pid;
+open(my $file, ">", "/run/$name.pid") or die "$name.pid: $!";
+print $file "$pid\n";
+exit if $type ne "notify";
+for (1 .. 900) {
+    recv($socket, my $message, 4096, MSG_DONTWAIT);
+    exit if $message =~ /^READY=1$/m;
+    die "$name exited before it had started\n" if waitpid($pid, WNOHANG);
+    select(undef, undef, undef, 0.1);
+}
+kill "TERM", $pid;
+die "$name did not report its start\n";
+PERL
 }
 
 # unit_setting FILE NAME: prints the value, with its continuation lines joined.
@@ -74,4 +112,4 @@ unit_setting() {
     sed -z 's/\\\n//g' "$1" | sed -n "s/^$2=//p"
 }
 
-export -f ssh scp apt-get systemctl unit_setting
+export -f ssh scp apt-get systemctl unit_runs stop_unit start_unit spawn unit_setting
