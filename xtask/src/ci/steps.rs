@@ -143,6 +143,7 @@ pub(super) const STEPS: &[Step] = &[
         "stopDev.sh",
         "deploy/docker-",
         "deploy/Dockerfile",
+        "deploy/single-etcd.yml",
         "docs/operations/",
         "tests/cluster/compose/",
     ])
@@ -330,7 +331,7 @@ pub(super) const STEPS: &[Step] = &[
 
 const SHELLCHECK: &str = "shellcheck .ci/build-book .ci/build-programs .ci/build-release \
     .ci/check-dist .ci/check-sharing .ci/lint .ci/old-release .ci/run deploy/progress.sh \
-    python/lint python/test";
+    deploy/debian/manual.sh python/lint python/test";
 
 const IMAGE_FROM_SOURCE: &str = "env RDB_TEST_IMAGE_FROM_SOURCE=1 RDB_PROFILE=dist \
     cargo xtask test --profile containers promises --no-capture";
