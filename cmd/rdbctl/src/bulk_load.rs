@@ -9,6 +9,7 @@ use client::{Client, Error, LeaseId};
 
 use crate::error::{CommandError, nothing_written, read_error, with_state};
 use crate::exit::Exit;
+use crate::output;
 use crate::table::escape_field;
 
 /// The size of the keys and values in one step, unless it has a single row. Small steps do not
@@ -83,6 +84,15 @@ impl<'t> BulkLoad<'t> {
                 );
                 Err(with_state(read_error(error), &state))
             }
+        }
+    }
+
+    /// Warns if the revisions are long despite a bump. They continue above those of a collection
+    /// that was dropped, so only the cluster knows.
+    pub(crate) async fn check_bump(&self) {
+        let revision = self.client.collection(self.name).await.ok().and_then(|new| new.revision);
+        if let Some(warning) = revision.and_then(backup::bump_warning) {
+            output::note(format_args!("warning: {warning}"));
         }
     }
 

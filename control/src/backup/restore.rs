@@ -32,7 +32,7 @@ use api::wire::peer;
 use api::{
     CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet, version,
 };
-use backup::{ShardTimes, bumped_version, first_version};
+use backup::{ShardTimes, bump_warning, bumped_version, first_version};
 use state::MetaState;
 use state::data::moves::Stage;
 
@@ -206,6 +206,10 @@ impl Control {
             Some(bump) => bumped_version(highest, bump),
             None => first_version(highest, manifest.taken_ms, clock_ms(cluster)?),
         };
+        if let Some(warning) = bump.and_then(|_| bump_warning(sequence)) {
+            tracing::warn!("{warning}");
+        }
+
         self.restore_meta(cluster, Restore::Jump(sequence)).await?;
         Ok(meta_state(cluster)?.sharding.watermark.sequence)
     }

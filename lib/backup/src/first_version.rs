@@ -37,9 +37,29 @@ pub fn bumped_version(highest: u64, bump: u64) -> u64 {
     highest.max(RESTORED_VERSION_MIN).saturating_add(bump)
 }
 
+/// Returns a warning if a bump has not kept the revisions at the 14 digits that Lua prints.
+pub fn bump_warning(revision: u64) -> Option<String> {
+    const SHORT_END: u64 = 10_u64.pow(14);
+
+    (revision >= SHORT_END).then(|| {
+        format!(
+            "revisions continue at {revision}, which is too long for Lua clients, because a bump \
+             never lowers them; see \"Versions after a restore\" in docs/operations/backup.md"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bump_warns_if_an_earlier_restore_has_made_the_versions_long() {
+        let now_ms = 1_800_000_000_000;
+        let restored = first_version(7, now_ms, now_ms);
+        assert!(bump_warning(bumped_version(restored, 1_000)).is_some());
+        assert_eq!(bump_warning(bumped_version(7, 1_000_000_000)), None);
+    }
 
     const NOW_MS: u64 = 1_800_000_000_000;
     const HOUR_MS: u64 = 3_600_000;

@@ -12,7 +12,7 @@ use api::backup::BackupId;
 use archive::{Error, ErrorKind, Identities, Location, S3Options, Source, SourceOptions};
 use clap::Args;
 
-/// The largest bump. Revisions must stay below 2^53, where JSON numbers become inexact.
+/// The largest bump, which is half of the range in which JSON numbers are exact.
 const BUMP_MAX: u64 = 1 << 52;
 
 const S3_HEADING: &str = "S3";

@@ -245,11 +245,18 @@ impl<'a> CollectionRestore<'a> {
     async fn load(&mut self) -> Result<(), CommandError> {
         let client = self.client.clone();
         let load = BulkLoad::new(&client, self.target, "restore");
-        load.begin(self.survey.first_revision(now_ms(), self.args.bump.bump_revision)).await?;
-        match until_interrupted(Exit::Interrupted, Box::pin(self.load_rows(&load))).await {
-            Ok(()) => load.finish(self.restored, 0).await,
-            Err(failure) => Err(load.abandon(failure).await),
+        let bump = self.args.bump.bump_revision;
+        load.begin(self.survey.first_revision(now_ms(), bump)).await?;
+        let loaded = until_interrupted(Exit::Interrupted, Box::pin(self.load_rows(&load))).await;
+        if let Err(failure) = loaded {
+            return Err(load.abandon(failure).await);
         }
+
+        load.finish(self.restored, 0).await?;
+        if bump.is_some() {
+            load.check_bump().await;
+        }
+        Ok(())
     }
 
     async fn load_rows(&mut self, load: &BulkLoad<'_>) -> Result<(), CommandError> {

@@ -236,10 +236,15 @@ impl Migration {
     async fn load(&mut self, target: &BulkLoad<'_>, all: &Inventory) -> Result<(), CommandError> {
         let revision = self.bump.map_or(all.revision, |bump| bumped_version(all.revision, bump));
         target.begin(revision).await?;
-        match until_interrupted(Exit::Interrupted, self.copy(target, all)).await {
-            Ok(()) => target.finish(all.rows, all.leases.len() as u64).await,
-            Err(failure) => Err(target.abandon(failure).await),
+        if let Err(failure) = until_interrupted(Exit::Interrupted, self.copy(target, all)).await {
+            return Err(target.abandon(failure).await);
         }
+
+        target.finish(all.rows, all.leases.len() as u64).await?;
+        if self.bump.is_some() {
+            target.check_bump().await;
+        }
+        Ok(())
     }
 
     async fn copy(&mut self, target: &BulkLoad<'_>, all: &Inventory) -> Result<(), CommandError> {
