@@ -219,13 +219,14 @@ impl Cluster {
         !view.peers.is_empty() && !view.peers.values().any(|peer| seeds.contains_key(&peer.name))
     }
 
-    /// Returns this node's seeds whose node was removed, and has not joined again.
-    pub(crate) fn removed_seeds(&self) -> BTreeSet<String> {
+    /// Returns the removed nodes that have not joined again, but are still among this node's seeds
+    /// or in `initial_members`.
+    pub(crate) fn removed_seeds(&self, initial_members: &[String]) -> BTreeSet<String> {
         let topology = self.topology();
         let seeds = self.peers.seeds();
         let mut names: BTreeSet<_> =
             topology.nodes.values().map(|node| node.member.name.clone()).collect();
-        names.retain(|name| seeds.contains_key(name));
+        names.retain(|name| seeds.contains_key(name) || initial_members.contains(name));
 
         for (_, member) in topology.members() {
             names.remove(&member.name);

@@ -114,7 +114,8 @@ pub fn decide(
 
     if let Some(name) = initial_names.iter().find(|name| !addresses.contains_key(*name)) {
         return Next::Wait(format!(
-            "waiting for a cluster to join: {name} is in cluster.initial_members, but is not a seed"
+            "waiting for a cluster to join: {name} is in cluster.initial_members, but is not a \
+             seed; add it to the seeds, or delete it from that setting if it is gone for good"
         ));
     }
     let initial = initial_seeds(addresses, initial_names);

@@ -102,7 +102,7 @@ impl Node {
         }
 
         diagnostics.obsolete_nodes = cluster.obsolete();
-        diagnostics.removed_seeds = cluster.removed_seeds();
+        diagnostics.removed_seeds = cluster.removed_seeds(&self.options.initial_members);
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
     }

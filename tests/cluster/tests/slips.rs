@@ -86,6 +86,11 @@ async fn status_warns_while_the_seeds_name_a_removed_node() {
 
     fs::write(&file, seeds[..3].join("\n")).unwrap();
     wait_for_status(&cluster, &warning, false).await;
+
+    cluster.node(0).terminate();
+    cluster.nodes[0].command.push(format!("--cluster-initial-members={name}"));
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    wait_for_status(&cluster, &warning, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -34,7 +34,7 @@ fn warnings(node: &Diagnostics) -> Vec<(&'static str, String)> {
     for name in &node.removed_seeds {
         let text = format!(
             "the seeds name the removed node {name}, for which a restore would wait; delete it \
-             from peer.seeds or peer.seeds_file"
+             from peer.seeds, peer.seeds_file and cluster.initial_members"
         );
         warnings.push(("removed_seed", text));
     }

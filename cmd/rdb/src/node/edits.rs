@@ -11,12 +11,8 @@ use crate::config::setting::{self, Setting};
 use crate::reload::{self, Debounce};
 
 /// A restart would not apply these either.
-const BOOTSTRAP_ONLY: [Setting; 4] = [
-    setting::CLUSTER_GROUPS,
-    setting::CLUSTER_REPLICAS,
-    setting::CLUSTER_REPLACE_AFTER,
-    setting::CLUSTER_INITIAL_MEMBERS,
-];
+const BOOTSTRAP_ONLY: [Setting; 3] =
+    [setting::CLUSTER_GROUPS, setting::CLUSTER_REPLICAS, setting::CLUSTER_REPLACE_AFTER];
 
 /// Polls the file until the process exits, and logs and publishes how it differs from `running`.
 pub(super) async fn follow(running: Merged, edits: watch::Sender<ConfigEdits>) {
