@@ -106,8 +106,10 @@ async fn an_edit_that_needs_a_restart_shows_in_the_log_and_the_status() {
     wait_for_status(&cluster, ": backup.prune changed", true).await;
     assert!(node.log().contains("backup.prune has changed; restart"), "{}", node.log());
 
-    fs::write(&file, original).unwrap();
+    fs::write(&file, &original).unwrap();
     wait_for_status(&cluster, "configuration file", false).await;
+    fs::write(&file, format!("{original}\n[etcd]\nversion = 'newest'\n")).unwrap();
+    wait_for_status(&cluster, "the configuration file is invalid", true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -92,16 +92,15 @@ impl Merged {
         self.file.as_deref()
     }
 
-    /// Returns the settings that would have other values if the file had this text.
-    pub fn changed_by(&self, text: String) -> Result<Vec<&'static Setting>, Problems> {
+    /// Returns the settings as they would be if the file had this text.
+    pub fn with_file(&self, text: String) -> Result<Self, Problems> {
         let file = self.file.clone().map(|path| (path, text));
-        let edited = Self::from_sources(&Sources { file, ..Sources::default() })?;
+        let mut edited = Self::from_sources(&Sources { file, ..Sources::default() })?;
 
-        let is_changed = |setting: &&Setting| match self.origin(setting) {
-            Some(Origin::Flag(_) | Origin::Environment(_)) => false,
-            _ => self.value(setting) != edited.value(setting),
-        };
-        Ok(setting::ALL.iter().filter(is_changed).collect())
+        let mut overrides = self.values.clone();
+        overrides.retain(|_, (_, from)| matches!(from, Origin::Flag(_) | Origin::Environment(_)));
+        edited.values.extend(overrides);
+        Ok(edited)
     }
 
     /// Returns a warning for each path that was written with a leading `~`.

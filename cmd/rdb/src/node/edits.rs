@@ -6,8 +6,8 @@ use std::fs;
 use api::status::ConfigEdits;
 use tokio::sync::watch;
 
-use crate::config::Merged;
 use crate::config::setting::{self, Setting};
+use crate::config::{Merged, Problems, check};
 use crate::reload::{self, Debounce};
 
 /// A restart would not apply these either.
@@ -20,14 +20,10 @@ pub(super) async fn follow(running: Merged, edits: watch::Sender<ConfigEdits>) {
     let Some(file) = running.file().filter(|file| file.is_file()).map(ToOwned::to_owned) else {
         return;
     };
-    let read = move || {
-        let text = fs::read_to_string(&file).map_err(|error| error.to_string())?;
-        let mut changed = running.changed_by(text).map_err(|problems| problems.to_string())?;
-        changed.retain(|setting| **setting != setting::PEER_SEEDS);
-        Ok(changed)
-    };
+    let read = move || fs::read_to_string(&file).map_err(|error| error.to_string());
 
-    let on_change = |changed: Result<Vec<&Setting>, String>| {
+    let on_change = |text: Result<String, String>| {
+        let changed = text.and_then(|text| compare(&running, text).map_err(|all| all.to_string()));
         let mut new = ConfigEdits::default();
         match changed {
             Ok(changed) => new.needs_restart = log(&changed),
@@ -38,7 +34,21 @@ pub(super) async fn follow(running: Merged, edits: watch::Sender<ConfigEdits>) {
         }
         edits.send_replace(new);
     };
-    match reload::poll(Vec::new(), Debounce::On, read, on_change).await {}
+    match reload::poll(String::new(), Debounce::On, read, on_change).await {}
+}
+
+/// Returns the settings that this text changes, or the problems that a start would report.
+fn compare(running: &Merged, text: String) -> Result<Vec<&'static Setting>, Problems> {
+    let edited = running.with_file(text)?;
+    let is_changed = |setting: &&Setting| running.value(setting) != edited.value(setting);
+    let mut changed: Vec<_> = setting::ALL.iter().filter(is_changed).collect();
+    if !changed.is_empty() {
+        check::config(&edited)?;
+    }
+
+    // The node follows its seeds by itself.
+    changed.retain(|setting| **setting != setting::PEER_SEEDS);
+    Ok(changed)
 }
 
 /// Logs each change, and returns the names of those that a restart applies.
