@@ -29,7 +29,7 @@ pub(crate) fn check(data: &Path) -> Result<(), String> {
     let mut paths: Vec<(PathBuf, _)> = Vec::new();
     paths.extend(folders.map(|folder| (folder, AccessFlags::W_OK | AccessFlags::X_OK)));
     paths.extend(files.into_iter().map(|file| (file, AccessFlags::R_OK | AccessFlags::W_OK)));
-    paths.push((data.join("identity"), AccessFlags::R_OK));
+    paths.extend(["identity", "editions"].map(|name| (data.join(name), AccessFlags::R_OK)));
 
     for (path, access) in paths {
         let remedy = match faccessat(AT_FDCWD, &path, access, AtFlags::AT_EACCESS) {
@@ -44,17 +44,28 @@ pub(crate) fn check(data: &Path) -> Result<(), String> {
 
 fn denied(path: &Path, data: &Path) -> String {
     let user = user_name(Uid::effective());
-    let owner = path.metadata().map(|file| user_name(Uid::from_raw(file.uid())));
-    let (data, path) = (data.display(), path.display());
-
-    match owner {
-        Ok(owner) if owner == user => format!("Permission denied; run `chmod u+rwX {path}`"),
-        Ok(owner) => format!(
-            "Permission denied, because it belongs to {owner}, and the node runs as {user}; run \
-             `mkdir -p {data} && chown -R {user}: {data}` as root"
-        ),
-        Err(_) => format!("Permission denied; let {user} enter the directories above it"),
+    let Ok(owner) = path.metadata().map(|file| Uid::from_raw(file.uid())) else {
+        return format!("Permission denied; let {user} enter the directories above it");
+    };
+    if owner == Uid::effective() {
+        return format!("Permission denied; run `chmod u+rwX {}`", path.display());
     }
+    if !data.exists() {
+        let command = format!("install -d -o {user} {}", data.display());
+        return format!("Permission denied; create the data directory as root: `{command}`");
+    }
+
+    // `chown -R` does not follow a link to another disk.
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let folder = if real(path).starts_with(real(data)) { real(data) } else { real(path) };
+    let chown = format!("run `chown -R {user} {}` as root", folder.display());
+    let name = user_name(owner);
+    let remedy = if owner.is_root() {
+        format!("if node.data_dir is right, {chown}")
+    } else {
+        format!("run this as {name}, or if {user} is meant to take the data over, {chown}")
+    };
+    format!("Permission denied, because it belongs to {name}, not to {user}; {remedy}")
 }
 
 fn read_only(data: &Path) -> String {
