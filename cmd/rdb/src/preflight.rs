@@ -2,7 +2,7 @@
 //!
 //! Root can open every file, so root checks the files as the user that runs the node.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
@@ -25,15 +25,20 @@ const SERVICE_FOLDER: &str = "/etc/rdb";
 
 /// Prints all problems of a configuration that has loaded. `user` is the value of `--user`.
 pub(crate) fn run(config: &Config, user: Option<&str>) -> Result<Exit, Failure> {
-    // Without its data directory, the node may be meant for another machine.
-    let is_nodes_machine = config.node.data.exists();
     // Only root can see the ports of another user's node.
     let mut of_machine = address_problems(config);
+    let owner = config.node.data.metadata().map(|folder| Uid::from_raw(folder.uid()));
+    let certificate_errors = node::certificate_errors(config);
 
     let switched_to = switch_user(config, user)?;
     of_machine.extend(node::access::check(&config.node.data).err());
+    // Without its data directory, the node may be meant for another machine. Another user's
+    // directory shows that the caller's own access does not matter.
+    let is_as_node = owner.is_ok_and(|owner| {
+        switched_to.is_some() || user.is_some() || owner.is_root() || owner == Uid::effective()
+    });
     let (mut errors, mut warnings) =
-        if is_nodes_machine { (of_machine, Vec::new()) } else { (Vec::new(), of_machine) };
+        if is_as_node { (of_machine, Vec::new()) } else { (Vec::new(), of_machine) };
 
     if let Some(user) = &switched_to {
         for (path, error) in unreadable_files(config) {
@@ -41,11 +46,17 @@ pub(crate) fn run(config: &Config, user: Option<&str>) -> Result<Exit, Failure> 
             let text = format!("{user} cannot open {shown}: {error}; run `chown {user} {shown}`");
             // A draft may be checked before it is installed.
             let is_draft = config.settings.file() == Some(path) && !is_packaged(config);
-            if is_draft { warnings.push(text) } else { errors.push(text) }
+            // A unit or a pod may give the node a group that the user database does not show.
+            let is_for_group = |file: Metadata| file.gid() != 0 && file.mode() & 0o040 != 0;
+            if is_draft || path.metadata().is_ok_and(is_for_group) {
+                warnings.push(text)
+            } else {
+                errors.push(text)
+            }
         }
     }
     if errors.is_empty() {
-        errors.extend(node::certificate_errors(config).iter().map(ToString::to_string));
+        errors.extend(certificate_errors.iter().map(ToString::to_string));
     }
     warnings.extend(backup_problem(config));
 
@@ -68,10 +79,7 @@ fn switch_user(config: &Config, named: Option<&str>) -> Result<Option<String>, F
         (Some(name), _) => {
             find_user(name).ok_or_else(|| Failure::usage(format!("there is no user {name}")))?
         }
-        (None, Some(owner)) => {
-            let unnamed = (Uid::from_raw(owner.uid()), Gid::from_raw(owner.gid()));
-            find_user(&owner.uid().to_string()).unwrap_or(unnamed)
-        }
+        (None, Some(owner)) => find_number(owner.uid(), owner.gid()),
         (None, None) => match find_user(SERVICE_USER) {
             Some(ids) if is_packaged(config) && Uid::effective().is_root() => ids,
             _ => return Ok(None),
@@ -89,11 +97,17 @@ fn switch_user(config: &Config, named: Option<&str>) -> Result<Option<String>, F
 
 /// Looks up a user by name or number.
 fn find_user(name: &str) -> Option<(Uid, Gid)> {
-    let found = match name.parse() {
-        Ok(number) => User::from_uid(Uid::from_raw(number)),
-        Err(_) => User::from_name(name),
-    };
-    found.ok().flatten().map(|user| (user.uid, user.gid))
+    match name.parse() {
+        Ok(number) => Some(find_number(number, number)),
+        Err(_) => User::from_name(name).ok().flatten().map(|user| (user.uid, user.gid)),
+    }
+}
+
+/// A user that has no entry, as in a container, gets the group `gid`.
+fn find_number(uid: u32, gid: u32) -> (Uid, Gid) {
+    let uid = Uid::from_raw(uid);
+    let user = User::from_uid(uid).ok().flatten();
+    (uid, user.map_or(Gid::from_raw(gid), |user| user.gid))
 }
 
 fn is_packaged(config: &Config) -> bool {
@@ -133,8 +147,10 @@ fn address_problems(config: &Config) -> Vec<String> {
         addresses.extend(stores.map(|store| (&setting::ETCD_LISTEN, store.address)));
     }
 
+    // The ports stay bound, so that two settings cannot pass with the same one.
+    let mut bound = Vec::new();
     let problem = |(setting, address): (&Setting, SocketAddr)| {
-        let error = TcpListener::bind(address).err()?;
+        let error = TcpListener::bind(address).map(|socket| bound.push(socket)).err()?;
         let remedy = match error.kind() {
             ErrorKind::AddrNotAvailable => "use an address of this machine, or 0.0.0.0",
             ErrorKind::AddrInUse if !may_be_own_port(&config.node.data, address.port()) => {
