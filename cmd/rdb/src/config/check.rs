@@ -461,6 +461,10 @@ fn warnings(config: &Config, merged: &Merged) -> Vec<String> {
     if config.https.tls.is_none() && merged.value(&setting::HTTPS_CERT).is_some() {
         warnings.push("https.cert: ignored because https.plain is true".to_owned());
     }
+    if config.https.client_only_role.as_deref() == Some(api::auth::ADMIN) {
+        let effect = "every certificate of https.client_only_ca administers the whole cluster";
+        warnings.push(format!("https.client_only_role: {effect}; prefer a role for the store"));
+    }
     warnings
 }
 
