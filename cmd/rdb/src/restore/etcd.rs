@@ -1,7 +1,7 @@
 //! Opens an etcd snapshot for a restore, and checks that the node is set up for its store.
 
 use std::fs::File;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead, ErrorKind, Read};
 
 use api::wire::etcd::DEFAULT_STORE;
 use archive::Source;
@@ -54,6 +54,9 @@ pub(super) fn check_node(
             stores.join(", ")
         )));
     }
+    if let Some(into) = into.filter(|into| !stores.iter().any(|name| name == into)) {
+        output::warning(format_args!("etcd.listen has no port for the collection `{into}`"));
+    }
     Ok(())
 }
 
@@ -77,5 +80,10 @@ fn plain_file(source: &Source) -> Result<File, Failure> {
         }
         Ok(copy)
     });
-    copied.map_err(Failure::cannot(format!("unpack {source} in TMPDIR")))
+    copied.map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::InvalidInput | ErrorKind::InvalidData => {
+            Failure::refused(format!("{source} is damaged: {error}; use another snapshot"))
+        }
+        _ => Failure::cannot(format!("unpack {source} in TMPDIR"))(error),
+    })
 }
