@@ -43,7 +43,9 @@ impl Group {
 
     fn broken(&self, fault: &Fault) -> Unavailable {
         if !self.is_closed() {
-            tracing::error!(group = %self.gid, %fault, "cannot read the group's state");
+            if !fault.is_echo() {
+                tracing::error!(group = %self.gid, %fault, "cannot read the group's state");
+            }
             self.store.report_damage(fault);
         }
         Unavailable::Stopping
