@@ -213,7 +213,8 @@ impl Watches {
             progress: self.progress.subscribe(),
             has_watches: !self.watchers.is_empty(),
             is_duplicate,
-            shared_revision: self.shared_revision,
+            // No response may have a lower revision than one that the client has seen.
+            shared_revision: self.shared_revision.map(|shared| shared.max(self.revision)),
         };
         AbortOnDropHandle::new(tokio::spawn(Flow::current().schedule(handler.handle(request))))
     }
