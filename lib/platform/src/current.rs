@@ -1,6 +1,10 @@
 //! Reads and changes the settings of this process.
 
+use std::ffi::OsStr;
 use std::fs::File;
+#[cfg(target_os = "linux")]
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
 use std::{env, io};
 
@@ -33,6 +37,17 @@ pub fn become_user(name: &str, uid: Uid, gid: Gid) -> io::Result<()> {
 
     setgid(gid)?;
     Ok(setuid(uid)?)
+}
+
+/// Sends a message to the service manager's socket. A leading `@` marks one of Linux's abstract
+/// names.
+pub fn notify(socket: &OsStr, message: &str) -> io::Result<()> {
+    let address = match socket.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(socket)?,
+    };
+    UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }
 
 /// Turns off transparent huge pages, which only Linux has.

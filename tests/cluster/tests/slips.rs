@@ -3,8 +3,9 @@
 use std::fs::{self, Permissions};
 use std::io::Read;
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::UnixDatagram;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -178,9 +179,10 @@ async fn systemd_is_notified_of_a_start_without_a_quorum_but_not_of_a_failed_one
     let cluster = Cluster::start_with(Options::default().nodes(3).groups(1)).await;
     cluster.nodes.iter().for_each(tests::Node::kill);
     let node = cluster.node(0);
-    let path = cluster.root().join("notify");
-    let socket = UnixDatagram::bind(&path).unwrap();
-    let variable = format!("NOTIFY_SOCKET={}", path.display());
+    // The package's check uses a path, and this an abstract name.
+    let name = cluster.root().display().to_string();
+    let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    let variable = format!("NOTIFY_SOCKET=@{name}");
     let mut message = [0; 64];
 
     let other = TcpListener::bind(&node.peer).unwrap();
