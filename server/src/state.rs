@@ -157,7 +157,7 @@ impl ServerState {
             && let Some(left_out) = self.missing_certificates_log.pass(std::time::Instant::now())
         {
             let advice = format!("if it has one, its key may be unsupported: {SUPPORTED_KEYS}");
-            tracing::info!(%address, advice, left_out, "denied a client that sent no certificate");
+            tracing::info!(%address, advice, left_out, "a client sent no certificate or token");
         }
     }
 
