@@ -5,7 +5,7 @@ pub(crate) const SEE_GUIDE: &str = "see \"Flags and variables\" in docs/guides/e
     package installs below /usr/share/doc/rdb";
 
 /// etcd's common flags. Those that end in a dash stand for all that start so.
-const FLAGS: [&str; 28] = [
+const FLAGS: [&str; 32] = [
     "advertise-client-urls",
     "auth-token",
     "auto-compaction-",
@@ -26,8 +26,12 @@ const FLAGS: [&str; 28] = [
     "key-file",
     "listen-",
     "log-outputs",
+    "logger",
     "max-request-bytes",
+    "max-snapshots",
     "max-txn-ops",
+    "max-wals",
+    "metrics",
     "name",
     "quota-backend-bytes",
     "snapshot-count",
