@@ -41,6 +41,7 @@ async fn a_verb_after_backup_never_becomes_a_file() {
     }
     cluster.shell("rdbctl backup restore").fails(2, "write ./restore");
     cluster.shell("rdbctl backup Status").fails(2, "no backup was taken");
+    cluster.shell("rdbctl backup stauts").fails(2, "no backup was taken");
     cluster.shell("! ls -d status list restore Status 2>/dev/null | grep .").ok();
 
     cluster.shell("rdbctl backup ./status && rdbctl backups verify ./status").ok();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use api::auth::audit::time_text;
 use archive::Draft;
 use cli::backup::is_stream;
+use strsim::osa_distance;
 
 use super::write_error;
 use crate::error::{CommandError, usage};
@@ -29,10 +30,16 @@ const VERBS: &[&str] = &[
     "status", "stop", "take", "test", "validate", "verify",
 ];
 
+/// The verbs that also count with one typo.
+const COMMON_VERBS: [&str; 3] = ["restore", "status", "verify"];
+
 /// Fails for a bare verb, whose file would be an unnoticed copy of all data.
 pub(super) fn reject_verb(to: &Path) -> Result<(), CommandError> {
     let word = to.to_string_lossy();
-    if !VERBS.iter().any(|verb| verb.eq_ignore_ascii_case(&word)) {
+    let is_verb = VERBS.iter().any(|verb| verb.eq_ignore_ascii_case(&word));
+    let is_typo_of = |verb: &str| word.len() <= verb.len() && osa_distance(verb, &word) == 1;
+    let is_typo = COMMON_VERBS.into_iter().any(is_typo_of);
+    if !is_verb && !is_typo {
         return Ok(());
     }
     Err(usage(
