@@ -82,7 +82,7 @@ running() {
 }
 
 # run_as_caller ARGUMENT...: `docker run`, with the caller's access to the mounted files. Under
-# SELinux they keep their labels, because they may be any of the caller's files.
+# SELinux a mount without `z` keeps its labels, because it may be any of the caller's files.
 run_as_caller() {
     local user=(--user "$RDB_UID:$RDB_GID")
     [ "$(id -u)" -ne 0 ] || user=(--user 0:0 --cap-add DAC_OVERRIDE)
