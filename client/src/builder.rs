@@ -234,7 +234,8 @@ impl Builder {
     }
 
     fn http(&self) -> Result<reqwest::Client, BuildError> {
-        install_crypto_provider();
+        #[cfg(rdb_ring)]
+        install_ring();
         let mut http = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -288,8 +289,9 @@ fn command_url(endpoint: &str) -> Result<Url, BuildError> {
     Ok(url)
 }
 
-/// reqwest and tonic use the process-wide crypto provider. One that is already installed stays.
-fn install_crypto_provider() {
+/// Makes ring the process-wide provider unless there is one, because reqwest has no other way to it.
+#[cfg(rdb_ring)]
+fn install_ring() {
     #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
     let _set_already = rustls::crypto::ring::default_provider().install_default();
 }

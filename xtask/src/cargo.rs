@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-/// The flags of `.cargo/config.toml`, without which the simulation is not deterministic.
-const OWN_FLAGS: [&str; 2] = ["--cfg", "tokio_unstable"];
+/// The flags of `.cargo/config.toml`, which says why they are needed.
+const OWN_FLAGS: [&str; 4] = ["--cfg", "tokio_unstable", "--cfg", "rdb_ring"];
 
 /// The variables that replace those flags, each with the separator of its words.
 const FLAG_VARIABLES: [(&str, &str); 2] = [("RUSTFLAGS", " "), ("CARGO_ENCODED_RUSTFLAGS", "\x1f")];
@@ -71,8 +71,8 @@ mod tests {
     #[test]
     fn the_users_flags_are_kept_and_ours_are_added_once() {
         let added = with_own_flags("-C target-cpu=native", " ");
-        assert_eq!(added, "-C target-cpu=native --cfg tokio_unstable");
+        assert_eq!(added, "-C target-cpu=native --cfg tokio_unstable --cfg rdb_ring");
         assert_eq!(with_own_flags(&added, " "), added);
-        assert_eq!(with_own_flags("", "\x1f"), "--cfg\x1ftokio_unstable");
+        assert_eq!(with_own_flags("", "\x1f"), OWN_FLAGS.join("\x1f"));
     }
 }

@@ -3,7 +3,7 @@
 use reqwest::Url;
 use tonic::transport::{self as tls, ClientTlsConfig, Endpoint};
 
-use super::{BuildError, Builder, CONNECT_TIMEOUT, PING_INTERVAL, Pem, install_crypto_provider};
+use super::{BuildError, Builder, CONNECT_TIMEOUT, PING_INTERVAL, Pem};
 use crate::stream::Stream;
 
 /// The HTTP/2 receive window of a stream. It fits several responses with large values.
@@ -47,7 +47,6 @@ impl Builder {
         if url.scheme() != "https" {
             return Ok(endpoint);
         }
-        install_crypto_provider();
         let mut tls = match &self.ca_pem {
             Some(pem) => ClientTlsConfig::new().ca_certificate(tls::Certificate::from_pem(pem)),
             None => ClientTlsConfig::new().with_native_roots(),

@@ -308,6 +308,12 @@ pub(super) const STEPS: &[Step] = &[
         .minutes(1)
         .in_turn(6)
         .required_by(&["python/"]),
+    Step::new(Lints, "client", ".ci/idle .ci/check-client")
+        .about("the Rust client in a program that uses rustls's default")
+        .minutes(3)
+        .in_turn(8)
+        .own_files(&["client/Cargo.toml", ".ci/check-client"])
+        .affected_by(&["client/", "Cargo."]),
     Step::new(Lints, "doc", ".ci/lint doc --no-deps")
         .about("doc comments")
         .tools(&[Protoc])
