@@ -64,7 +64,7 @@ class Delays:
     def move_txn(self, due: list[Row]) -> Json:
         """Returns the transaction that moves the first of these jobs, unless another worker has."""
         compare: list[Json] = []
-        writes = []
+        operations = []
         new_values = []
         size = 0
         for row in due:
@@ -75,15 +75,23 @@ class Delays:
                 break
 
             compare.append(encode(key=key) | {"version": row.version})
-            writes.append(_writes.delete(key))
-            if job_id := match[2]:
-                writes.append(_writes.put(entry_key(self._queue, int(job_id)), row.value, {}))
+            operations.append(_writes.delete(key).as_json())
+            if match[2]:
+                operations.append(self._return_job(match[1], match[2], row.value))
             else:
                 new_values.append(row.value)
 
         if new_values:
-            writes.append(_writes.push(self._queue, tuple(new_values), {}))
-        return {"compare": compare, "then": [write.as_json() for write in writes]}
+            operations.append(_writes.push(self._queue, tuple(new_values), {}).as_json())
+        return {"compare": compare, "then": operations}
+
+    def _return_job(self, due: bytes, job_id: bytes, value: bytes) -> Json:
+        """After a restore, another job may have this id. The delayed one then becomes a new job."""
+        entry = entry_key(self._queue, int(job_id))
+        renamed = b"%s%s/new-%s" % (self._prefix, due, job_id)
+        then, otherwise = ([_writes.put(key, value, {}).as_json()] for key in (entry, renamed))
+        is_free = encode(key=entry) | {"created": 0}
+        return {"txn": {"compare": [is_free], "then": then, "else": otherwise}}
 
     def _after(self, delay: float, name: str) -> bytes:
         due = time.time() + (0 if delay == 0 else as_seconds(delay, name))

@@ -67,6 +67,40 @@ async def test_a_retried_job_keeps_its_id_and_attempts(shop, cluster, advance):
     assert await contents(shop) == {"mail": b"1"}
 
 
+async def postpone_one(queue):
+    async with queue.take(ttl=LONG, wait=0) as job:
+        await job.retry(after=HOUR)
+
+
+@pytest.mark.parametrize("is_postponed", [False, True])
+async def test_a_retried_job_does_not_replace_another_with_its_id(shop, advance, is_postponed):
+    mail = shop.queue("mail")
+    await mail.put("old")
+    await postpone_one(mail)
+    # A restore with --overwrite also sets the counter back.
+    await shop.put("mail", "0")
+    await mail.put("new")
+    if is_postponed:
+        await postpone_one(mail)
+    advance(HOUR + 1)
+
+    assert {await complete_one(mail, wait=0) for _ in range(2)} == {b"old", b"new"}
+    assert await shop.count() == 1
+
+
+@pytest.mark.parametrize("is_postponed", [False, True])
+async def test_workers_drain_a_queue_whose_counter_was_set_back(shop, advance, is_postponed):
+    mail = shop.queue("mail")
+    await mail.put("old")
+    if is_postponed:
+        await postpone_one(mail)
+    await mail.put("new", delay=HOUR)
+    await shop.put("mail", "0")
+    advance(HOUR + 1)
+
+    assert [await complete_one(mail, wait=0) for _ in range(2)] == [b"old", b"new"]
+
+
 async def test_a_worker_that_lost_its_claim_retries_nothing(shop):
     await shop.queue("mail").put("a")
     async with shop.queue("mail").take(ttl=LONG) as job:

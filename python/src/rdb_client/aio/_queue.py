@@ -15,7 +15,7 @@ from .. import _writes
 from .._arguments import INT64, Data, as_key, as_seconds, as_text
 from .._clock import Deadline
 from .._delays import MOVE_JOBS_MAX, Delays
-from .._errors import Compacted, Unavailable
+from .._errors import Compacted, Rejected, Unavailable
 from .._http import target
 from .._keys import ENTRY_DIGITS, KeyRange, entry_key, entry_number, successor
 from .._rows import Batch, Json, decode, decode_row, encode
@@ -135,7 +135,12 @@ class Queue:
         first = await self._read_page(start, limit)
         deadline.record_contact()
         if first.next_due < time.time():
-            await self._move_due_jobs()
+            try:
+                await self._move_due_jobs()
+            except Rejected:
+                # If a restore has set the counter back, the queue's jobs must leave first.
+                if not first.free:
+                    raise
             first = await self._read_page(start, limit)
 
         page = first
@@ -158,7 +163,13 @@ class Queue:
         due = self._delays.due_keys().as_json() | {"limit": MOVE_JOBS_MAX}
         (page,), _ = await self._routes.read([{"range": due}])
         if rows := [decode_row(row) for row in page["rows"]]:
-            await self._routes.txn(self._delays.move_txn(rows), writes=True)
+            try:
+                await self._routes.txn(self._delays.move_txn(rows), writes=True)
+            except Rejected as error:
+                # After a restore, two of these jobs may need the same id.
+                if error.code not in ("duplicate_key", "key_taken"):
+                    raise
+                await self._routes.txn(self._delays.move_txn(rows[:1]), writes=True)
 
     async def _read_page(self, start: bytes, limit: int) -> Page:
         position = start.removeprefix(self._name)
