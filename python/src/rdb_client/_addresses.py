@@ -113,7 +113,10 @@ class Addresses:
         return best
 
     def record_response(self, address: Address) -> None:
+        """Ends the extra penalty for silence, so that only the time of that failure counts."""
         self._silent_since.pop(address, None)
+        if (rank := self._ranks.get(address, -math.inf)) > now():
+            self._ranks[address] = rank - SKIP_SECONDS
 
     def record_cancellation(self, address: Address, started_at: float) -> bool:
         """Returns whether the address is slow, by all cancellations since its last response."""

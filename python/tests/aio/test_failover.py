@@ -85,6 +85,18 @@ async def test_calls_prefer_a_stalled_node_to_a_dead_one(relay, other_relay, ca,
     assert len(other_relay.requests) == 1
 
 
+async def test_an_address_that_responds_again_beats_a_failing_one(relay, other_relay, ca, name):
+    relay.always("", reject(503, "no_leader"))
+    # A proxy also breaks its streams to a node that is cut off.
+    other_relay.plan("", disconnect)
+    async with rdb.connect([other_relay.url, relay.url], ca=ca, timeout=LONG) as db:
+        await db.collection(name).get("a")
+        relay.requests.clear()
+        for _ in range(3):
+            await db.collection(name).get("a")
+    assert relay.requests == []
+
+
 async def test_a_client_follows_a_name_to_its_new_address(relayed, dns):
     dns.ips = ["127.0.0.2"]
 
