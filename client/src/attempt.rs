@@ -1,4 +1,4 @@
-//! Sends one request to one endpoint, and classifies the result.
+//! Builds the request of one attempt, and classifies its result.
 //!
 //! Only an error response with an `Rdb-Applied` header is known to come from rdb. Any other error
 //! page, such as that of a load balancer, says nothing about whether a write took effect.
@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use api::Applied;
-use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -15,12 +15,6 @@ use crate::error::{Error, RATE_LIMITED, is_throttling};
 use crate::response::Response;
 use crate::retry::Trouble;
 use crate::trace::Step;
-
-/// The largest response that the client reads. It fits a page of rows with every byte escaped.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
-
-/// The `Accept` header. It requests errors as problem documents, which include the error code.
-const ACCEPTED: &str = "application/json, application/problem+json";
 
 /// The result of one attempt.
 #[derive(Debug)]
@@ -73,29 +67,6 @@ pub(crate) fn command(
         .header("idempotency-key", key)
         .header("rdb-timeout-ms", server_timeout_ms.to_string())
         .body(body.to_vec())
-}
-
-/// Sends a request and reads the whole response, both within `timeout`.
-pub(crate) async fn send(request: RequestBuilder, timeout: Duration) -> Result<Received, Failed> {
-    let sent = Instant::now();
-    let response = request.timeout(timeout).header(ACCEPT, ACCEPTED).send().await;
-    receive(response.map_err(|error| transport_failure(&error))?, sent).await
-}
-
-/// Reads the whole body of a response.
-pub(crate) async fn receive(
-    mut response: reqwest::Response,
-    sent: Instant,
-) -> Result<Received, Failed> {
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| transport_failure(&error))? {
-        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-            return Err(lost(0, "the response is too large"));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    let headers = std::mem::take(response.headers_mut());
-    Ok(Received { status: response.status(), headers, body, sent })
 }
 
 /// Returns the failure for a status code that no node sends on the requested route.
@@ -154,9 +125,13 @@ fn plain_detail(body: &[u8]) -> Option<String> {
 
 pub(crate) fn transport_failure(error: &reqwest::Error) -> Failed {
     if error.is_connect() {
-        return Failed::new(Trouble::Unreachable, "unreachable", &cause(error));
+        return unreachable(&cause(error));
     }
     lost(0, &cause(error))
+}
+
+pub(crate) fn unreachable(message: &str) -> Failed {
+    Failed::new(Trouble::Unreachable, "unreachable", message)
 }
 
 pub(crate) fn lost(status: u16, message: &str) -> Failed {
@@ -164,9 +139,9 @@ pub(crate) fn lost(status: u16, message: &str) -> Failed {
 }
 
 /// Formats the error with all its sources, because the outermost message rarely names the cause.
-fn cause(error: &reqwest::Error) -> String {
+pub(crate) fn cause(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
-    let mut source = std::error::Error::source(error);
+    let mut source = error.source();
     while let Some(error) = source {
         text.push_str(": ");
         text.push_str(&error.to_string());

@@ -6,23 +6,15 @@ mod grpc;
 use std::fmt;
 use std::time::Duration;
 
-use reqwest::header::{AUTHORIZATION, HeaderValue};
-use reqwest::redirect::Policy as Redirects;
+use reqwest::header::HeaderValue;
 use reqwest::{Certificate, Identity, Url};
 
+use crate::endpoint::transport::Transport;
 use crate::handle::Client;
 use crate::retry::Policy;
 use crate::settings::Settings;
+use crate::shared::Shared;
 use crate::trace::{Step, Trace};
-
-/// The timeout for establishing a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Shorter than the nodes' idle timeout, so that no request is sent on a closing connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The interval and timeout of HTTP/2 keep-alive pings, which detect an unresponsive node.
-const PING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Configures and builds a [`Client`] or a [`Stream`](crate::stream::Stream).
 ///
@@ -123,9 +115,9 @@ impl Client {
 impl Builder {
     /// Sets the URLs of the nodes or the proxy, each as `https://host:port`.
     ///
-    /// One endpoint is enough, because any node serves any request. With several, a call fails over
-    /// when one is down. Use `http://` for a node that serves plain HTTP. A path in the URL is
-    /// ignored.
+    /// One endpoint is enough, because any node serves any request. A call fails over between all
+    /// addresses of all endpoints. Use `http://` for a node that serves plain HTTP. A path in the
+    /// URL is ignored.
     #[must_use]
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.endpoints = endpoints.into_iter().map(Into::into).collect();
@@ -178,9 +170,10 @@ impl Builder {
         self
     }
 
-    /// Sets how long the client waits for one endpoint before it tries the next.
+    /// Sets how long an address may be silent before the client tries the next.
     ///
-    /// The default is 3 seconds. It must not be zero. Streams ignore this setting.
+    /// The default is 3 seconds. It must not be zero. A transfer that makes progress may take
+    /// longer. Streams ignore this setting.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.settings.attempt_timeout = timeout;
@@ -199,7 +192,7 @@ impl Builder {
 
     /// Sets a callback that receives a [`Step`] whenever an attempt starts or fails.
     ///
-    /// It is meant for logging and debugging. It runs on the async runtime, so it must not block.
+    /// It is meant for logging and debugging. It runs on an async runtime, so it must not block.
     #[must_use]
     pub fn trace(mut self, callback: impl Fn(Step<'_>) + Send + Sync + 'static) -> Self {
         self.settings.trace = Trace::new(callback);
@@ -215,8 +208,8 @@ impl Builder {
     /// Fails if there is no endpoint, or if an endpoint, a certificate or a timeout is invalid.
     pub fn build(self) -> Result<Client, BuildError> {
         let urls = self.urls()?;
-        let http = self.http()?;
-        Ok(Client::new(http, urls, self.settings))
+        let shared = Shared::new(urls, self.transport()?, self.settings);
+        shared.map(Client::new).map_err(|source| BuildError::Http { source })
     }
 
     /// Validates the timeouts and endpoints, and returns each endpoint's `/command` URL.
@@ -233,40 +226,18 @@ impl Builder {
         self.endpoints.iter().map(|text| command_url(text)).collect()
     }
 
-    fn http(&self) -> Result<reqwest::Client, BuildError> {
-        #[cfg(rdb_ring)]
-        install_ring();
-        let mut http = reqwest::Client::builder()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .http2_keep_alive_timeout(PING_INTERVAL)
-            .http2_keep_alive_while_idle(true)
-            .tcp_nodelay(true)
-            .redirect(Redirects::none())
-            .default_headers(
-                self.settings.bearer.iter().map(|bearer| (AUTHORIZATION, bearer.clone())).collect(),
-            )
-            .no_proxy();
-
-        if let Some(pem) = &self.ca_pem {
-            let certificates =
-                Certificate::from_pem_bundle(pem).map_err(|source| BuildError::BadCa { source })?;
-            if certificates.is_empty() {
-                return Err(BuildError::NoCa);
-            }
-            http = http.tls_certs_only(certificates);
-        }
-        if let Some(Pem(pem)) = &self.identity {
-            let identity =
-                Identity::from_pem(pem).map_err(|source| BuildError::BadIdentity { source })?;
-            http = http.identity(identity);
-        }
-        if self.skip_verify {
-            http = http.tls_danger_accept_invalid_certs(true);
+    fn transport(&self) -> Result<Transport, BuildError> {
+        let ca = self.ca_pem.as_deref().map(Certificate::from_pem_bundle).transpose();
+        let ca = ca.map_err(|source| BuildError::BadCa { source })?;
+        if ca.as_ref().is_some_and(Vec::is_empty) {
+            return Err(BuildError::NoCa);
         }
 
-        http.build().map_err(|source| BuildError::Http { source })
+        let identity = self.identity.as_ref().map(|Pem(pem)| Identity::from_pem(pem)).transpose();
+        let identity = identity.map_err(|source| BuildError::BadIdentity { source })?;
+
+        let bearer = self.settings.bearer.clone();
+        Ok(Transport { ca, identity, skip_verify: self.skip_verify, bearer })
     }
 }
 
@@ -287,13 +258,6 @@ fn command_url(endpoint: &str) -> Result<Url, BuildError> {
     }
     url.set_path("/command");
     Ok(url)
-}
-
-/// Makes ring the process-wide provider unless there is one, because reqwest has no other way to it.
-#[cfg(rdb_ring)]
-fn install_ring() {
-    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
-    let _set_already = rustls::crypto::ring::default_provider().install_default();
 }
 
 #[cfg(test)]

@@ -10,7 +10,8 @@ use reqwest::header::HeaderValue;
 use reqwest::{RequestBuilder, Url};
 use tokio::time::{Instant, sleep};
 
-use crate::attempt::{Attempt, Failed, Received, classify, command, send};
+use crate::attempt::{Attempt, Failed, Received, classify, command};
+use crate::endpoint::{Terms, Tried};
 use crate::error::Error;
 use crate::handle::Client;
 use crate::request::Request;
@@ -44,10 +45,10 @@ impl Client {
                 Attempt::Failed(failed) => Err(failed),
             }
         };
-        self.retry(request.action, reads, shared.endpoint(&request.payload), post, read).await
+        self.retry(request.action, reads, shared.endpoint_for(&request.payload), post, read).await
     }
 
-    /// Tries the endpoints in turn, starting at `endpoint`, until the call ends or the policy gives
+    /// Tries the endpoints in turn, starting at `first`, until the call ends or the policy gives
     /// up.
     ///
     /// `request` builds an attempt from the URL, the idempotency key and the timeout. `read`
@@ -56,7 +57,7 @@ impl Client {
         &self,
         what: &str,
         reads: bool,
-        mut endpoint: usize,
+        first: usize,
         request: impl Fn(Url, &str, Duration) -> RequestBuilder,
         mut read: impl FnMut(usize, Received) -> Result<Result<T, Error>, Failed>,
     ) -> Result<T, Error> {
@@ -72,23 +73,26 @@ impl Client {
             return Err(Error::Rejected { status: 400, code: "bad_request".to_owned(), message });
         }
 
-        let mut deadline = Instant::now() + shared.settings.timeout;
+        let silence_max = shared.attempt_timeout().min(self.attempt_max);
+        let mut terms = Terms { lane: self.lane, silence_max, ..shared.terms() };
+        let mut endpoint = shared.skip_silent(first);
+        let mut tried = Tried::default();
         let mut attempts = 0;
         let mut unknown = false;
         let mut first_sent = KeyAge::new();
         shared.budget.lock().earn();
 
         loop {
-            let timeout = remaining(deadline).min(shared.settings.attempt_timeout);
-            let timeout = timeout.min(self.attempt_max);
-            let url = shared.url(endpoint);
-            let address = url.origin().ascii_serialization();
+            let target = shared.endpoint(endpoint);
+            let address = target.name.origin();
             shared.settings.trace.step(Step::Asked { endpoint: &address, what });
 
             if !unknown {
                 first_sent = KeyAge::new();
             }
-            let sent = send(request(url, &key, timeout), timeout).await;
+            let timeout = remaining(terms.deadline).min(silence_max);
+            let attempt = request(target.name.url.clone(), &key, timeout);
+            let sent = target.send(attempt, terms, &mut tried).await;
             let failed = match sent.and_then(|received| read(endpoint, received)) {
                 Ok(result) => return result,
                 Err(failed) => failed,
@@ -100,7 +104,7 @@ impl Client {
                 let wait = wait.clamp(THROTTLE_WAIT_MIN, THROTTLE_WAIT_MAX);
                 shared.settings.trace.step(failed.step(&address, Some(wait)));
                 sleep(wait).await;
-                deadline = Instant::now() + shared.settings.timeout;
+                terms.deadline = Instant::now() + shared.settings.timeout;
                 continue;
             }
 
@@ -108,9 +112,13 @@ impl Client {
             shared.leaders.lost(endpoint);
             // Never reset: rejecting a later attempt does not undo an earlier one (E2).
             unknown |= !reads && failed.trouble.applied() == Applied::Unknown;
+            if unknown {
+                // A slow upload must not arrive after the cluster has forgotten the key (E1).
+                terms.deadline = terms.deadline.min(first_sent.0 + CLIENT_ID_TTL);
+            }
 
             let policy = shared.settings.policy;
-            let progress = shared.progress(attempts, deadline);
+            let progress = shared.progress(attempts, terms.deadline);
             let again = match policy.decide_with(failed.trouble, failed.retry_after, progress) {
                 Decision::Again(pause) => shared.budget.lock().spend().then_some(pause),
                 Decision::GiveUp => None,
@@ -126,7 +134,7 @@ impl Client {
             if unknown && first_sent.may_be_forgotten() {
                 return Err(failed.into_error(unknown));
             }
-            endpoint = (endpoint + 1) % shared.urls.len();
+            endpoint = shared.after(endpoint);
         }
     }
 }

@@ -14,7 +14,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::attempt::{Failed, command, lost, receive, transport_failure};
+use crate::attempt::{Failed, command, lost, transport_failure};
+use crate::endpoint::{Exchange, Terms, Tried};
 use crate::error::Error;
 use crate::execute::random_key;
 use crate::handle::Client;
@@ -42,6 +43,7 @@ pub(crate) struct Feed {
 }
 
 struct Connection {
+    exchange: Exchange,
     response: Response,
     buffer: BytesMut,
     /// The length of the buffer's start that is known to have no line end.
@@ -76,7 +78,7 @@ impl Feed {
             path: path.iter().map(|name| (*name).to_owned()).collect(),
             query: format!("format=ndjson{}", query.iter().map(pair).collect::<String>()),
             cursor: None,
-            endpoint: client.shared.preferred(),
+            endpoint: client.shared.skip_silent(client.shared.preferred()),
             connection: None,
             is_established: false,
         })
@@ -89,6 +91,7 @@ impl Feed {
         let policy = shared.settings.policy;
         let mut attempts = 0_u32;
         let mut errors = ErrorHistory::default();
+        let mut tried = Tried::default();
 
         loop {
             let limit = if self.is_established {
@@ -96,7 +99,7 @@ impl Feed {
             } else {
                 deadline.saturating_duration_since(Instant::now()).min(SILENCE_MAX)
             };
-            let failed = match self.attempt(&mut errors, limit).await {
+            let failed = match self.attempt(&mut errors, &mut tried, limit).await {
                 Ok(message) => {
                     self.is_established = true;
                     return Ok(message);
@@ -120,50 +123,58 @@ impl Feed {
         }
     }
 
-    /// Closes the connection, so that the next message comes from the next endpoint.
+    /// Closes the connection, so that the next message comes from another endpoint or address.
     pub(crate) fn switch_endpoint(&mut self) {
-        self.connection = None;
-        self.endpoint = (self.endpoint + 1) % self.client.shared.urls.len();
+        if let Some(connection) = self.connection.take() {
+            connection.exchange.address.record_error();
+        }
+        self.endpoint = self.client.shared.after(self.endpoint);
     }
 
     fn address(&self) -> String {
-        self.client.shared.url(self.endpoint).origin().ascii_serialization()
+        self.client.shared.endpoint(self.endpoint).name.origin()
     }
 
     async fn attempt<T: DeserializeOwned>(
         &mut self,
         errors: &mut ErrorHistory,
+        tried: &mut Tried,
         silence_max: Duration,
     ) -> Result<T, Failed> {
         let connection = if let Some(connection) = self.connection.take() {
             connection
         } else {
-            let limit = silence_max.min(self.client.shared.attempt_timeout());
-            timeout(limit, self.connect(errors, limit)).await.map_err(|_| silent())??
+            self.connect(errors, tried, silence_max).await?
         };
-        parse(&self.connection.insert(connection).line(silence_max).await?)
+
+        let connection = self.connection.insert(connection);
+        let line = connection.line(silence_max).await;
+        parse(&line.inspect_err(|_| connection.exchange.record_failure())?)
     }
 
     async fn connect(
         &self,
         errors: &mut ErrorHistory,
+        tried: &mut Tried,
         limit: Duration,
     ) -> Result<Connection, Failed> {
         let shared = &*self.client.shared;
+        let endpoint = shared.endpoint(self.endpoint);
         let path: Vec<_> = self.path.iter().map(String::as_str).collect();
-        let mut url = at(shared.url(self.endpoint), &path);
+        let mut url = at(endpoint.name.url.clone(), &path);
         let cursor = self.cursor.as_ref().map(|cursor| parameter("cursor", cursor.as_bytes()));
         url.set_query(Some(&format!("{}{}", self.query, cursor.unwrap_or_default())));
 
         shared.settings.trace.step(Step::Asked { endpoint: &self.address(), what: "watch" });
-        let request = command(shared.http.get(url), &[], &random_key(), limit)
+        let timeout = limit.min(shared.attempt_timeout());
+        let request = command(shared.http.get(url), &[], &random_key(), timeout)
             .header(ACCEPT, "application/x-ndjson, application/problem+json");
-        let sent = Instant::now();
-        let response = request.send().await.map_err(|error| transport_failure(&error))?;
+        let terms = Terms { deadline: Instant::now() + limit, ..shared.terms() };
+        let (exchange, response) = endpoint.open(request, terms, tried).await?;
         if !response.status().is_success() {
-            return Err(errors.record(&receive(response, sent).await?));
+            return Err(errors.record(&exchange.receive(response).await?));
         }
-        Ok(Connection { response, buffer: BytesMut::new(), searched: 0 })
+        Ok(Connection { exchange, response, buffer: BytesMut::new(), searched: 0 })
     }
 }
 

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::row::Lifetime;
-use reqwest::Url;
 
-use crate::settings::Settings;
+use crate::endpoint::Lane;
 use crate::shared::Shared;
 
 /// A client for one rdb cluster. Create it with [`Client::builder`].
@@ -30,13 +29,13 @@ pub struct Client {
     pub(crate) key: Option<Arc<str>>,
     /// The lifetime of the rows that this client writes.
     pub(crate) lifetime: Lifetime,
-    /// A further limit on the timeout of one attempt.
+    /// A further limit on the silence of one attempt.
     pub(crate) attempt_max: Duration,
+    pub(crate) lane: Lane,
 }
 
 impl Client {
-    pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
-        let shared = Shared::new(http, urls, settings);
+    pub(crate) fn new(shared: Shared) -> Self {
         Self {
             shared: Arc::new(shared),
             stale: false,
@@ -44,6 +43,7 @@ impl Client {
             key: None,
             lifetime: Lifetime::Forever,
             attempt_max: Duration::MAX,
+            lane: Lane::Application,
         }
     }
 }

@@ -9,16 +9,19 @@
 //! # }
 //! ```
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use api::row::LeaseId;
 use bytes::Bytes;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
+use tokio::runtime::{self, Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::endpoint::Lane;
 use crate::entry::{Encoding, millis};
 use crate::error::Error;
 use crate::handle::Client;
@@ -27,6 +30,12 @@ use crate::response::json;
 
 /// The pause after a call has failed for a temporary reason, before a background task repeats it.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Runs the renewals of all leases on one thread, so that a busy application does not delay them.
+static RENEWALS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    let mut runtime = runtime::Builder::new_multi_thread();
+    runtime.worker_threads(1).thread_name("rdb-renewals").enable_all().build()
+});
 
 /// A lease that was granted or renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +91,8 @@ pub enum Loss {
 /// The lease counts as lost once its TTL has passed since the last acknowledged renewal was sent,
 /// measured on the monotonic clock. The cluster never expires it earlier. A loss is final.
 ///
+/// Renewals have their own thread and connections, so they go on while the application is busy.
+///
 /// Dropping it stops the renewals, so the lease expires. [`Self::revoke`] ends it at once.
 #[derive(Debug)]
 pub struct Lease {
@@ -122,9 +133,13 @@ impl Lease {
         let client = client.without_key();
         let collection = collection.to_owned();
         // A node that hangs must leave time to renew at another.
-        let renewer = Client { attempt_max: ttl / 3, ..client.clone() };
+        let renewer = Client { attempt_max: ttl / 3, lane: Lane::Renewals, ..client.clone() };
+        let renewals = keep_renewing(renewer, collection.clone(), grant, sent, state.clone());
+
+        let runtime =
+            RENEWALS.as_ref().map_or_else(|_| Handle::current(), |own| own.handle().clone());
         let mut tasks = JoinSet::new();
-        tasks.spawn(keep_renewing(renewer, collection.clone(), grant, sent, state.clone()));
+        tasks.spawn_on(renewals, &runtime);
         Self { client, collection, grant, state, tasks }
     }
 

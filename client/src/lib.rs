@@ -47,9 +47,10 @@
 //! # Errors and retries
 //!
 //! If an attempt fails for a temporary reason, such as an election or a lost connection, the client
-//! tries again at the next endpoint. It stops when the call's [timeout](Builder::timeout) expires
-//! or a limit of the [`retry`] policy is reached. These retries are safe for every write, because
-//! the cluster recognizes the attempts of one call and applies them at most once.
+//! tries again at the next endpoint or address. It stops when the call's
+//! [timeout](Builder::timeout) expires or a limit of the [`retry`] policy is reached. These retries
+//! are safe for every write, because the cluster recognizes the attempts of one call and applies
+//! them at most once.
 //!
 //! If the call still fails, the [`Error`] says whether you can repeat it:
 //!
@@ -89,6 +90,7 @@ mod calls;
 pub mod cluster;
 pub mod collections;
 pub mod diagnostics;
+mod endpoint;
 mod entry;
 mod entry_calls;
 mod error;

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::attempt::{Failed, Received, command, parse_error, send};
+use crate::attempt::{Failed, Received, command, parse_error};
 use crate::builder::secret;
 use crate::error::Error;
 use crate::handle::Client;
@@ -130,9 +130,10 @@ impl Client {
     /// arrive soon after the first.
     pub(crate) async fn poll_endpoints<T: DeserializeOwned>(&self, path: &[&str]) -> Vec<T> {
         let shared = &*self.shared;
-        let requests = shared.urls.iter().map(|url| async move {
-            let request = shared.http.get(at(url.clone(), path));
-            json::<T>(&send(request, shared.attempt_timeout()).await.ok()?.body).ok()
+        let requests = shared.endpoints.iter().map(|endpoint| async move {
+            let request = |url| shared.http.get(at(url, path));
+            let received = endpoint.send_to_any(request, shared.terms()).await.ok()?;
+            json::<T>(&received.body).ok()
         });
         let mut requests: FuturesUnordered<_> = requests.collect();
         while let Some(response) = requests.next().await {
@@ -166,7 +167,8 @@ impl Client {
             command(attempt, body, key, timeout)
         };
 
-        let mut errors = ErrorHistory { endpoints: shared.urls.len(), ..ErrorHistory::default() };
+        let mut errors =
+            ErrorHistory { endpoints: shared.endpoints.len(), ..ErrorHistory::default() };
         let read = |endpoint, response: Received| {
             if !request.is_settled_by(&response) {
                 return Err(errors.record(&response));

@@ -10,8 +10,8 @@ use crate::trace::Trace;
 /// The default timeout of a call, including all its attempts.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
-/// The default timeout of one attempt. It is longer than an election, and a node that hangs delays
-/// a call by this much.
+/// The default limit on the silence of one attempt. It is longer than an election, and a node that
+/// hangs delays a call by this much.
 const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3);
 
 /// The settings for authentication, timeouts, retries and tracing.

@@ -1,5 +1,6 @@
 //! The endpoints of a client: which one a call starts at, and requests to all of them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -10,7 +11,9 @@ use reqwest::header::HeaderMap;
 use reqwest::{Method, RequestBuilder, Url};
 use tokio::time::Instant;
 
-use crate::attempt::{Failed, Received, send};
+use crate::attempt::{Failed, Received};
+use crate::endpoint::transport::Transport;
+use crate::endpoint::{Endpoint, Lane, Terms};
 use crate::error::Error;
 use crate::leaders::Leaders;
 use crate::request::Payload;
@@ -28,8 +31,9 @@ type ByEndpoint<T> = std::vec::IntoIter<(String, Result<T, Error>)>;
 /// The state that all clones of a [`Client`](crate::Client) share.
 #[derive(Debug)]
 pub(crate) struct Shared {
+    /// Only builds requests. Each address has its own client, which sends them.
     pub(crate) http: reqwest::Client,
-    pub(crate) urls: Vec<Url>,
+    pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) settings: Settings,
     /// The endpoint that responded last. A call starts there unless the row's leader is known.
     preferred: AtomicUsize,
@@ -39,12 +43,21 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(http: reqwest::Client, urls: Vec<Url>, settings: Settings) -> Self {
+    pub(crate) fn new(
+        urls: Vec<Url>,
+        transport: Transport,
+        settings: Settings,
+    ) -> reqwest::Result<Self> {
+        let http = transport.builder().build()?;
+        let transport = Arc::new(transport);
+        let endpoints: Vec<_> =
+            urls.into_iter().map(|url| Endpoint::new(url, Arc::clone(&transport))).collect();
+
         // Start at a random endpoint, so that clients spread over the nodes.
-        let preferred = AtomicUsize::new(rand::random_range(0..urls.len()));
+        let preferred = AtomicUsize::new(rand::random_range(0..endpoints.len()));
         let budget = Mutex::default();
-        let leaders = Leaders::among(urls.len());
-        Self { http, urls, settings, preferred, leaders, budget }
+        let leaders = Leaders::among(endpoints.len());
+        Ok(Self { http, endpoints, settings, preferred, leaders, budget })
     }
 
     pub(crate) fn preferred(&self) -> usize {
@@ -57,7 +70,7 @@ impl Shared {
 
     /// Picks the endpoint for the first attempt: the row's leader if it is known. Stale reads do
     /// not need the leader.
-    pub(crate) fn endpoint(&self, payload: &Payload<'_>) -> usize {
+    pub(crate) fn endpoint_for(&self, payload: &Payload<'_>) -> usize {
         let any = || self.preferred();
         match (payload.collection, payload.key, payload.consistency) {
             (Some(collection), Some(key), None) => {
@@ -97,13 +110,34 @@ impl Shared {
         }
     }
 
-    pub(crate) fn url(&self, endpoint: usize) -> Url {
-        self.urls.get(endpoint).expect("an endpoint is an index into the URLs").clone()
+    pub(crate) fn endpoint(&self, index: usize) -> &Endpoint {
+        self.endpoints.get(index).expect("an index comes from this list")
     }
 
-    /// Returns the timeout for a request that is sent only once.
+    /// Returns the index of the endpoint after this one.
+    pub(crate) fn after(&self, index: usize) -> usize {
+        (index + 1) % self.endpoints.len()
+    }
+
+    /// Returns the first endpoint from `start` on that has not lately failed to respond, or
+    /// `start` if all have.
+    pub(crate) fn skip_silent(&self, start: usize) -> usize {
+        let mut indexes = (start..self.endpoints.len()).chain(0..start);
+        indexes.find(|index| !self.endpoint(*index).name.is_avoided()).unwrap_or(start)
+    }
+
+    /// Returns how long an attempt may be silent.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         self.settings.attempt_timeout.min(self.settings.timeout)
+    }
+
+    /// Returns the terms for a call of the application that starts now.
+    pub(crate) fn terms(&self) -> Terms {
+        Terms {
+            lane: Lane::Application,
+            silence_max: self.attempt_timeout(),
+            deadline: Instant::now() + self.settings.timeout,
+        }
     }
 
     /// Sends a request without a body to `path` at every endpoint.
@@ -126,10 +160,10 @@ impl Shared {
         read: Read<T>,
     ) -> ByEndpoint<T> {
         let request = &request;
-        let requests = self.urls.iter().map(|url| async move {
-            let endpoint = url.origin().ascii_serialization();
+        let requests = self.endpoints.iter().map(|target| async move {
+            let endpoint = target.name.origin();
             self.settings.trace.step(Step::Asked { endpoint: &endpoint, what });
-            let received = send(request(url.clone()), self.attempt_timeout()).await;
+            let received = target.send_to_any(request, self.terms()).await;
             let result = received.and_then(read).unwrap_or_else(|failed| {
                 self.settings.trace.step(failed.step(&endpoint, None));
                 Err(failed.into_error(false))
@@ -142,7 +176,7 @@ impl Shared {
     pub(crate) fn progress(&self, attempts: u32, deadline: Instant) -> Progress {
         Progress {
             attempts,
-            endpoints: u32::try_from(self.urls.len()).unwrap_or(u32::MAX),
+            endpoints: u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX),
             remaining: remaining(deadline),
             jitter: rand::random(),
         }

@@ -27,6 +27,7 @@
 //! [`Client`](crate::Client). Streams have no idempotency keys, so if you repeat a write after
 //! [`Error::Unknown`], it may be applied twice.
 
+pub(crate) mod connector;
 mod driver;
 mod pending;
 
@@ -41,11 +42,11 @@ use api::wire::kv::write_response::Result as WriteResult;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
-use tonic::transport::Endpoint;
 
 use crate::error::Error;
 use crate::row;
 use crate::settings::Settings;
+use connector::Connector;
 use driver::Driver;
 use pending::{LastFailure, PendingCall};
 
@@ -103,11 +104,11 @@ pub enum Condition {
 }
 
 impl Stream {
-    pub(crate) fn open(endpoints: Vec<Endpoint>, settings: Settings) -> Self {
+    pub(crate) fn open(connector: Connector, settings: Settings) -> Self {
         let timeout = settings.timeout;
         let (calls, waiting) = mpsc::channel(QUEUED_CALLS_MAX);
         let last_failure = Arc::default();
-        let driver = Driver::new(endpoints, waiting, settings, Arc::clone(&last_failure));
+        let driver = Driver::new(connector, waiting, settings, Arc::clone(&last_failure));
         // The task ends when the last clone is dropped and all calls are complete.
         tokio::spawn(driver.run());
         Self { calls, timeout, fails_when_throttled: false, last_failure }

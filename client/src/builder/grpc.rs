@@ -1,13 +1,10 @@
 //! Builds a [`Stream`] from a client's settings.
 
-use reqwest::Url;
-use tonic::transport::{self as tls, ClientTlsConfig, Endpoint};
+use tonic::transport::{self as tls, ClientTlsConfig};
 
-use super::{BuildError, Builder, CONNECT_TIMEOUT, PING_INTERVAL, Pem};
+use super::{BuildError, Builder, Pem};
 use crate::stream::Stream;
-
-/// The HTTP/2 receive window of a stream. It fits several responses with large values.
-const STREAM_WINDOW_BYTES: u32 = 4 << 20;
+use crate::stream::connector::Connector;
 
 impl Builder {
     /// Builds a [`Stream`], which sends many concurrent calls over one connection.
@@ -29,24 +26,7 @@ impl Builder {
         if self.skip_verify {
             return Err(BuildError::Unverified);
         }
-        let endpoints = urls.iter().map(|url| self.endpoint(url)).collect::<Result<_, _>>()?;
-        Ok(Stream::open(endpoints, self.settings))
-    }
 
-    /// Configures the gRPC transport to one endpoint.
-    fn endpoint(&self, url: &Url) -> Result<Endpoint, BuildError> {
-        let bad = |source| BuildError::Grpc { source };
-        let endpoint = Endpoint::from_shared(url.origin().ascii_serialization()).map_err(bad)?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(STREAM_WINDOW_BYTES)
-            .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_INTERVAL)
-            .keep_alive_while_idle(true);
-        if url.scheme() != "https" {
-            return Ok(endpoint);
-        }
         let mut tls = match &self.ca_pem {
             Some(pem) => ClientTlsConfig::new().ca_certificate(tls::Certificate::from_pem(pem)),
             None => ClientTlsConfig::new().with_native_roots(),
@@ -54,6 +34,8 @@ impl Builder {
         if let Some(Pem(pem)) = &self.identity {
             tls = tls.identity(tls::Identity::from_pem(pem, pem));
         }
-        endpoint.tls_config(tls).map_err(bad)
+
+        let connector = Connector::new(urls, tls).map_err(|source| BuildError::Grpc { source })?;
+        Ok(Stream::open(connector, self.settings))
     }
 }

@@ -18,12 +18,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status, Streaming};
 
 use crate::attempt::Failed;
 use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
 use crate::settings::Settings;
+use crate::stream::connector::Connector;
 use crate::stream::pending::{LastFailure, PendingCall};
 use crate::trace::{Step, Trace};
 
@@ -45,9 +45,7 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// The state of the task that owns the connection.
 pub(super) struct Driver {
-    endpoints: Vec<Endpoint>,
-    /// The index of the endpoint in use, modulo the number of endpoints.
-    current: usize,
+    connector: Connector,
     calls: mpsc::Receiver<PendingCall>,
     policy: Policy,
     budget: Budget,
@@ -85,18 +83,15 @@ struct StreamLink {
 
 impl Driver {
     pub(super) fn new(
-        endpoints: Vec<Endpoint>,
+        connector: Connector,
         calls: mpsc::Receiver<PendingCall>,
         Settings { policy, trace, bearer, .. }: Settings,
         last_failure: Arc<LastFailure>,
     ) -> Self {
         let name = format!("{:032x}", rand::random::<u128>());
         let name = name.parse().expect("digits are ASCII");
-        // Start at a random endpoint, so that clients spread over the nodes.
-        let current = rand::random_range(0..endpoints.len().max(1));
         Self {
-            endpoints,
-            current,
+            connector,
             calls,
             policy,
             budget: Budget::default(),
@@ -136,7 +131,7 @@ impl Driver {
                 }
             }
 
-            self.current = self.current.wrapping_add(1);
+            self.connector.move_on();
             self.requeue();
             let progress = self.progress(failures, Duration::MAX);
             sleep(match self.policy.decide(Trouble::Unreachable, progress) {
@@ -148,11 +143,10 @@ impl Driver {
         }
     }
 
-    async fn connect(&self) -> Result<StreamLink, Status> {
-        let endpoint = self.endpoint();
-        let address = endpoint.uri().to_string();
-        self.trace.step(Step::Asked { endpoint: &address, what: "stream" });
-        let channel = endpoint.connect().await.map_err(|error| Status::from_error(error.into()))?;
+    async fn connect(&mut self) -> Result<StreamLink, Status> {
+        self.trace.step(Step::Asked { endpoint: &self.connector.endpoint(), what: "stream" });
+        let channel = self.connector.connect().await;
+        let channel = channel.map_err(|failed| Status::unavailable(failed.message))?;
 
         let (outbox, requests) = mpsc::channel(BATCHES_WAITING);
         let mut request = Request::new(ReceiverStream::new(requests));
@@ -278,7 +272,7 @@ impl Driver {
             Decision::Again(pause) => self.budget.spend().then_some(pause),
             Decision::GiveUp => None,
         };
-        self.trace.step(failed.step(&self.endpoint().uri().to_string(), again));
+        self.trace.step(failed.step(&self.connector.endpoint(), again));
 
         let Some(pause) = again else {
             let error = failed.into_error(open.unknown);
@@ -324,7 +318,7 @@ impl Driver {
     /// Records why the connection was lost or could not be established.
     fn record_failure(&self, code: &'static str, status: &Status) {
         let failed = Failed::new(Trouble::Lost, code, status.message());
-        self.trace.step(failed.step(&self.endpoint().uri().to_string(), Some(Duration::ZERO)));
+        self.trace.step(failed.step(&self.connector.endpoint(), Some(Duration::ZERO)));
         self.last_failure.record(code, failed.message);
     }
 
@@ -341,13 +335,8 @@ impl Driver {
         }
     }
 
-    fn endpoint(&self) -> &Endpoint {
-        let endpoint = self.endpoints.get(self.current % self.endpoints.len().max(1));
-        endpoint.expect("a stream has at least one endpoint")
-    }
-
     fn progress(&self, attempts: u32, remaining: Duration) -> Progress {
-        let endpoints = u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX);
+        let endpoints = u32::try_from(self.connector.endpoints()).unwrap_or(u32::MAX);
         Progress { attempts, endpoints, remaining, jitter: rand::random() }
     }
 }

@@ -19,6 +19,7 @@ mod coordination;
 mod endpoints;
 mod kv;
 mod names;
+mod networks;
 mod release_0_2;
 mod release_0_3;
 mod release_0_4;
