@@ -77,7 +77,7 @@ class Delays:
             compare.append(encode(key=key) | {"version": row.version})
             operations.append(_writes.delete(key).as_json())
             if match[2]:
-                operations.append(self._return_job(match[1], match[2], row.value))
+                operations.append(self._return_job(match[1], int(match[2]), row.value))
             else:
                 new_values.append(row.value)
 
@@ -85,10 +85,10 @@ class Delays:
             operations.append(_writes.push(self._queue, tuple(new_values), {}).as_json())
         return {"compare": compare, "then": operations}
 
-    def _return_job(self, due: bytes, job_id: bytes, value: bytes) -> Json:
+    def _return_job(self, due: bytes, number: int, value: bytes) -> Json:
         """After a restore, another job may have this id. The delayed one then becomes a new job."""
-        entry = entry_key(self._queue, int(job_id))
-        renamed = b"%s%s/new-%s" % (self._prefix, due, job_id)
+        entry = entry_key(self._queue, number)
+        renamed = b"%s%s/new-%d" % (self._prefix, due, number)
         then, otherwise = ([_writes.put(key, value, {}).as_json()] for key in (entry, renamed))
         is_free = encode(key=entry) | {"created": 0}
         return {"txn": {"compare": [is_free], "then": then, "else": otherwise}}

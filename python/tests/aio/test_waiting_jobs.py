@@ -72,6 +72,15 @@ async def postpone_one(queue):
         await job.retry(after=HOUR)
 
 
+async def test_a_retried_job_returns_although_its_key_is_the_longest(shop, advance):
+    queue = shop.queue("q" * (1536 - len(f".delayed/at-{0:018}/{0:020}")))
+    await queue.put("a")
+    await postpone_one(queue)
+    advance(HOUR + 1)
+
+    assert await complete_one(queue, wait=0) == b"a"
+
+
 @pytest.mark.parametrize("is_postponed", [False, True])
 async def test_a_retried_job_does_not_replace_another_with_its_id(shop, advance, is_postponed):
     mail = shop.queue("mail")
