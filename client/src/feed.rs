@@ -146,10 +146,7 @@ impl Feed {
         } else {
             self.connect(errors, tried, silence_max).await?
         };
-
-        let connection = self.connection.insert(connection);
-        let line = connection.line(silence_max).await;
-        parse(&line.inspect_err(|_| connection.exchange.record_failure())?)
+        parse(&self.connection.insert(connection).line(silence_max).await?)
     }
 
     async fn connect(
@@ -195,7 +192,12 @@ impl Connection {
             if self.searched > LINE_BYTES_MAX {
                 return Err(Failed::garbled("a message is too large"));
             }
-            let chunk = timeout(silence_max, self.response.chunk()).await.map_err(|_| silent())?;
+
+            // Only silence counts against the address: a healthy proxy breaks off a stream too.
+            let Ok(chunk) = timeout(silence_max, self.response.chunk()).await else {
+                self.exchange.record_failure();
+                return Err(lost(0, "the node sent nothing in time"));
+            };
             let chunk = chunk.map_err(|error| transport_failure(&error))?;
             self.buffer.extend_from_slice(&chunk.ok_or_else(|| lost(0, "the stream ended"))?);
         }
@@ -213,8 +215,4 @@ fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, Failed> {
 
 fn parameter(name: &str, value: &[u8]) -> String {
     format!("&{name}={}", percent_encode(value, RESERVED))
-}
-
-fn silent() -> Failed {
-    lost(0, "the node sent nothing in time")
 }
