@@ -12,7 +12,7 @@ class Install(unittest.TestCase):
             release.install()
             self.assertEqual(list(release.pods()), ["rdb-0", "rdb-1", "rdb-2"])
             with CheckedWrites(release):
-                _put, get = release.run_notes()
+                _create, _put, get = release.run_notes()
                 self.assertEqual(get, "world")
                 release.helm_test()
                 release.restart("rdb-0")

@@ -38,7 +38,7 @@ class Options(unittest.TestCase):
             anonymous = release.client()
             release.token = create_admin_token(release)
             with CheckedWrites(release):
-                _put, _get, _role, token = release.run_notes()
+                _create, _put, _get, _role, token = release.run_notes()
                 greeter = replace(anonymous, token=token_in(token))
                 release.helm_test()
                 # The hooks run again, now on a cluster that has auth.
