@@ -21,6 +21,8 @@ pub(crate) mod from_etcd;
 #[cfg(test)]
 mod fuzz;
 pub mod merge;
+#[cfg(test)]
+mod reference;
 pub mod seeds;
 pub mod setting;
 mod suggestion;

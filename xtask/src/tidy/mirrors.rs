@@ -1,6 +1,5 @@
 //! Checks that documents which repeat facts from the code still agree with it.
 //!
-//! * docs/reference/configuration.md lists every setting with its default.
 //! * docs/reference/exit-codes.md lists the exit codes of each program, in a section per program.
 //! * README.md marks the test command that .ci/run executes.
 
@@ -9,12 +8,10 @@ use std::collections::BTreeSet;
 use crate::finding::Finding;
 use crate::tree::Text;
 
-const SETTINGS: &str = "cmd/rdb/src/config/setting.rs";
 /// Each program's name, and the file that lists its exit codes.
 const EXITS: [(&str, &str); 2] =
     [("rdb", "cmd/rdb/src/exit.rs"), ("rdbctl", "cmd/rdbctl/src/exit.rs")];
 const EXIT_NUMBERS: &str = "lib/cli/src/exit.rs";
-const SETTINGS_PAGE: &str = "docs/reference/configuration.md";
 const EXITS_PAGE: &str = "docs/reference/exit-codes.md";
 const README: &str = "README.md";
 const TEST_MARK: &str = "<!-- test command -->";
@@ -23,10 +20,6 @@ const TEST_MARK: &str = "<!-- test command -->";
 pub(crate) fn check(texts: &[Text], findings: &mut Vec<Finding>) {
     let text =
         |path: &str| texts.iter().find(|text| text.path == path).map(|text| text.text.as_str());
-    if let Some(code) = text(SETTINGS) {
-        let documented = documented_settings(text(SETTINGS_PAGE).unwrap_or_default());
-        compare(SETTINGS_PAGE, &settings(code), &documented, findings);
-    }
     for (program, path) in EXITS {
         let Some(code) = text(path) else { continue };
         let numbers = text(EXIT_NUMBERS).unwrap_or_default();
@@ -58,40 +51,6 @@ fn section<'a>(page: &'a str, title: &str) -> &'a str {
     page.split("\n## ").find(|section| section.lines().next() == Some(title)).unwrap_or_default()
 }
 
-/// Returns `setting a.b with default c` for each entry of the `settings!` macro, which has the
-/// form `NAME: "a" "b", Kind::..., Some("c"), ...`.
-fn settings(code: &str) -> BTreeSet<String> {
-    let table = code.split("settings! {").nth(1).and_then(|rest| rest.split("\n}").next());
-    let entries = table.unwrap_or_default().split(";\n").filter_map(|entry| {
-        let quoted = quoted(entry);
-        let group = quoted.first()?;
-        let key = quoted.get(1)?;
-        let default = entry.split("Some(\"").nth(1).and_then(|rest| rest.split('"').next());
-        Some(setting(group, key, default))
-    });
-    entries.collect()
-}
-
-/// Returns the settings in table rows that start with a name and a default, or `-` for none.
-fn documented_settings(text: &str) -> BTreeSet<String> {
-    let rows = text.lines().filter_map(|line| {
-        let mut cells = line.strip_prefix("| `")?.split('|').map(str::trim);
-        let name = cells.next()?.strip_suffix('`')?;
-        // Skip the rows of other tables, where a phrase may contain a setting's name.
-        let (group, key) = name.split_once('.').filter(|_| !name.contains(' '))?;
-        let default = cells.next()?.trim_matches('`');
-        Some(setting(group, key, (default != "-").then_some(default)))
-    });
-    rows.collect()
-}
-
-fn setting(group: &str, key: &str, default: Option<&str>) -> String {
-    match default {
-        Some(default) => format!("setting {group}.{key} with default {default}"),
-        None => format!("setting {group}.{key} without a default"),
-    }
-}
-
 /// Returns `exit code n` for each variant `Name = n,` that `program` lists as `(Exit::Name, "`.
 fn exits(variants: &str, program: &str) -> BTreeSet<String> {
     let numbers = variants.lines().filter_map(|line| {
@@ -117,34 +76,9 @@ fn test_command(readme: &str) -> Option<&str> {
     (!command.trim().is_empty() && !command.contains('\n')).then_some(command)
 }
 
-/// Returns the contents of each `"..."` in a text that has no escaped quotes.
-fn quoted(text: &str) -> Vec<&str> {
-    text.split('"').skip(1).step_by(2).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const CODE: &str = "settings! {\n    A: \"raft\" \"beat\", Kind::Text, Some(\"1ms\"), \"\",\n\
-        \"Why.\";\n\n    B: \"node\" \"name\", Kind::Text, None, \"x\",\n        \"Who.\";\n}\n";
-
-    #[test]
-    fn settings_agree_by_name_and_default() {
-        let agreed = "| `raft.beat` | `1ms` | a |\n| `node.name` | - | b |\n| `see b.c` | d |\n";
-        assert_eq!(settings(CODE), documented_settings(agreed));
-
-        let mut findings = Vec::new();
-        let drifted = documented_settings("| `raft.beat` | `2ms` | a |\n");
-        compare(SETTINGS_PAGE, &settings(CODE), &drifted, &mut findings);
-        let messages: Vec<_> = findings.into_iter().map(|finding| finding.message).collect();
-        let expected = [
-            "the page lacks setting node.name without a default",
-            "the page lacks setting raft.beat with default 1ms",
-            "the code has no setting raft.beat with default 2ms",
-        ];
-        assert_eq!(messages, expected);
-    }
 
     #[test]
     fn exit_codes_agree() {
@@ -152,6 +86,18 @@ mod tests {
         let code = "(Exit::Success, \"success\"),\n(Exit::Fault, \"fault\"),\n";
         let page = "# Codes\n## rdbctl\n| 9 | x |\n## rdb\n| code |\n| 0 | ok |\n| 20 | disk |\n";
         assert_eq!(exits(all, code), documented_exits(section(page, "rdb")));
+    }
+
+    #[test]
+    fn missing_and_extra_exit_codes_are_reported() {
+        let code = documented_exits("| 0 | ok |\n| 20 | disk |\n");
+        let documented = documented_exits("| 0 | ok |\n| 9 | limit |\n");
+
+        let mut findings = Vec::new();
+        compare(EXITS_PAGE, &code, &documented, &mut findings);
+
+        let messages: Vec<_> = findings.into_iter().map(|finding| finding.message).collect();
+        assert_eq!(messages, ["the page lacks exit code 20", "the code has no exit code 9"]);
     }
 
     #[test]

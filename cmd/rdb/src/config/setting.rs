@@ -1,7 +1,7 @@
 //! The table of all settings.
 //!
 //! The flags of `rdb node`, the environment variables, the keys of the configuration file, the
-//! defaults and the output of `rdb config example` are all derived from this table.
+//! defaults, the output of `rdb config example` and the manual's tables are all derived from it.
 
 use crate::config::value::{Kind, Value};
 
@@ -113,8 +113,8 @@ settings! {
         "How etcd's serializable reads are served: linearizable like other reads, or local from \
          this node's replica, which needs no majority but may be stale.";
     ETCD_VERSION: "etcd" "version", Kind::Text, None, "3.7.0",
-        "Release of etcd to report to its clients, which changes no behaviour. By default 3.6.0, \
-         and 3.5.30 until all nodes run rdb 0.5.";
+        "Release of etcd to report to its clients, which changes no behaviour. The default is \
+         3.6.0.";
     ETCD_PLAINTEXT: "etcd" "plaintext", Kind::Switch, Some("false"), "",
         "Allow plaintext listeners in etcd.listen beyond loopback. Data and passwords then travel \
          unencrypted, so use this only on a private network.";
@@ -211,8 +211,9 @@ settings! {
         "What the node does below storage.disk_floor: wait and resume once there is space, or exit \
          with code 21.";
     STORAGE_AUTO_REPAIR: "storage" "auto_repair", Kind::Switch, Some("true"), "",
-        "Replace a damaged log, state or snapshot with a good copy, instead of exiting with code \
-         20. The third damage within 24 hours still stops the node.";
+        "Replace a damaged log, state or snapshot, or a replica that has diverged, with a good \
+         copy, instead of exiting with code 20. The third damage within 24 hours still stops the \
+         node.";
     STORAGE_ALWAYS_VERIFY: "storage" "always_verify", Kind::Switch, Some("false"), "",
         "Verify the states at every start. Without it, a node that was stopped or killed serves \
          at once if its machine has not rebooted, and its states were verified within half of \

@@ -259,33 +259,48 @@ metrics! {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::fs;
+    use std::{env, fs};
 
     use super::*;
     use crate::admin::metrics::etcd;
 
-    fn table() -> String {
-        let row = |metric: &Metric| {
+    const UPDATE_COMMAND: &str = "UPDATE_DOCS=1 cargo xtask test reference_matches";
+
+    const HEADER: &str = "| metric | type | unit | labels | meaning |\n|---|---|---|---|---|\n";
+
+    fn render_table(metrics: &[Metric]) -> String {
+        let rows = metrics.iter().map(|metric| {
             let labels: Vec<_> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
             format!(
-                "| `{}` | {} | {} | {} | {} |\n",
+                "| `{}` | {} | {} | {} | {} |",
                 metric.name,
                 metric.kind.name(),
                 metric.unit().unwrap_or_default(),
                 labels.join(", "),
                 metric.help
             )
-        };
-        ALL.iter().chain(etcd::ALL).map(row).collect()
+        });
+        format!("{HEADER}{}", rows.collect::<Vec<_>>().join("\n"))
     }
 
+    /// `UPDATE_DOCS=1` rewrites the page's tables instead.
     #[test]
-    fn docs_metrics_md_repeats_this_table() {
+    fn the_metrics_reference_matches_the_catalogue() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
-        let document = fs::read_to_string(path).unwrap();
-        let rows = document.lines().filter(|line| line.starts_with("| `"));
-        let documented: String = rows.map(|row| format!("{row}\n")).collect();
-        assert_eq!(documented, table(), "the table in {path} must be:\n{}", table());
+        let page = fs::read_to_string(path).unwrap();
+
+        let mut blocks: Vec<String> = page.trim_end().split("\n\n").map(str::to_owned).collect();
+        let mut tables = blocks.iter_mut().filter(|block| block.starts_with(HEADER));
+        for metrics in [ALL, etcd::ALL] {
+            *tables.next().expect("the page has a table for each port") = render_table(metrics);
+        }
+        let expected = blocks.join("\n\n") + "\n";
+
+        if env::var_os("UPDATE_DOCS").is_some() {
+            fs::write(path, &expected).unwrap();
+        } else {
+            assert!(page == expected, "{path} is out of date; run `{UPDATE_COMMAND}`");
+        }
     }
 
     #[test]
