@@ -50,7 +50,7 @@ fn render_table(settings: &[Setting]) -> String {
 
 /// Marks a setting, a flag, a variable or an address as code, which the plain help text does not.
 fn render_word(word: &str) -> String {
-    let bare = word.trim_end_matches([',', '.', ';']);
+    let bare = word.trim_end_matches([',', '.', ':', ';']);
     let is_setting = ALL.iter().any(|setting| setting.name() == bare);
     let is_code = is_setting || bare.starts_with("--") || bare.contains(['_', '=', '/', '*']);
     if is_code && !word.contains('`') {
