@@ -6,37 +6,44 @@
 mod address;
 mod exchange;
 mod name;
+mod pool;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transport;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use reqwest::header::ACCEPT;
 use reqwest::{Request, RequestBuilder, Response, Url};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-pub(crate) use self::address::{Address, Lane};
+pub(crate) use self::address::Address;
 pub(crate) use self::exchange::{Exchange, Terms};
 pub(crate) use self::name::{Name, Tried};
-use self::transport::Transport;
+pub(crate) use self::pool::Lane;
+use self::pool::Pool;
+use self::transport::{CONNECT_TIMEOUT, Transport};
 use crate::attempt::{Failed, Received, transport_failure, unreachable};
 
 /// The `Accept` header. It requests errors as problem documents, which include the error code.
 const ACCEPTED: &str = "application/json, application/problem+json";
 
-/// A larger request may take seconds to upload on a link that is good enough for all others.
-const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
+/// The size of an HTTP/2 frame. Smaller requests pass a slow link one after another, so their
+/// responses show progress.
+const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     pub(crate) name: Name,
     transport: Arc<Transport>,
+    /// Whether the client has no other endpoint.
+    is_only: bool,
 }
 
 impl Endpoint {
-    pub(crate) fn new(url: Url, transport: Arc<Transport>) -> Self {
-        Self { name: Name::new(url), transport }
+    pub(crate) fn new(url: Url, transport: Arc<Transport>, is_only: bool) -> Self {
+        Self { name: Name::new(url), transport, is_only }
     }
 
     /// Sends a request, and reads the whole response.
@@ -76,12 +83,18 @@ impl Endpoint {
     ) -> Result<(Exchange, Response), Failed> {
         let request = request.build().map_err(|error| transport_failure(&error))?;
         let remaining = terms.deadline.saturating_duration_since(Instant::now());
-        let attempt = |address| {
+        let setup_max = remaining.min(terms.silence_max);
+        let attempt = |address, addresses_left| {
             let request = request.try_clone().expect("no request has a stream as its body");
+            // An address that drops packets must leave time for the others.
+            let connect_max = setup_max / addresses_left;
             // This future is large, and would otherwise be part of every call's future.
-            Box::pin(self.open_at(address, request, terms))
+            Box::pin(self.open_at(address, request, terms, connect_max))
         };
-        self.name.reach(tried, remaining.min(terms.silence_max), attempt).await
+
+        // A slow lookup goes on in the background, while the call tries another endpoint.
+        let lookup_max = if self.is_only { setup_max } else { setup_max.min(CONNECT_TIMEOUT) };
+        self.name.reach(tried, lookup_max, attempt).await
     }
 
     async fn open_at(
@@ -89,36 +102,57 @@ impl Endpoint {
         address: Arc<Address>,
         request: Request,
         terms: Terms,
+        connect_max: Duration,
     ) -> Result<(Exchange, Response), Failed> {
-        let http = address
-            .http(terms.lane, || self.transport.pinned(&self.name.url, address.socket))
-            .map_err(|error| unreachable(&transport_failure(&error).message))?;
-
         let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
         let is_large = body.len() > SMALL_BODY_BYTES_MAX;
+        let pool = self.pool(&address, if is_large { Lane::Uploads } else { terms.lane })?;
         let upload = async {
             if is_large {
-                self.while_alive(&address, terms).await;
+                self.while_alive(&address, terms.silence_max).await;
             }
         };
 
-        let mut exchange = Exchange::new(Arc::clone(&address), http, terms);
-        let response = exchange.send(request, upload).await?;
+        let mut exchange = Exchange::new(Arc::clone(&address), pool, terms);
+        let response = exchange.send(request, connect_max, upload).await?;
         Ok((exchange, response))
+    }
+
+    fn pool(&self, address: &Address, lane: Lane) -> Result<Arc<Pool>, Failed> {
+        let create = || Pool::new(self.transport.pinned(&self.name.url, address.socket, lane));
+        address.pool(lane, create).map_err(|error| unreachable(&transport_failure(&error).message))
     }
 
     /// Ends when the address does not answer a probe on another connection.
     ///
     /// The system buffers a request, which hides the progress of its upload. So only a probe can
     /// tell a slow link from a dead node.
-    async fn while_alive(&self, address: &Address, terms: Terms) {
-        let interval = terms.silence_max / 2;
-        sleep(interval).await;
-
-        let Ok(http) = self.transport.pinned(&self.name.url, address.socket) else { return };
-        let url = self.name.url.join("/livez").expect("a constant path is valid");
-        while let Ok(Ok(_)) = timeout(interval, http.get(url.clone()).send()).await {
-            sleep(interval).await;
+    async fn while_alive(&self, address: &Address, silence_max: Duration) {
+        loop {
+            let since = Instant::now();
+            sleep(silence_max / 4).await;
+            if !address.share_probe(since, self.probe(address, silence_max)).await {
+                return;
+            }
         }
+    }
+
+    /// Returns a URL that every node and proxy answers cheaply.
+    pub(crate) fn probe_url(&self) -> Url {
+        self.name.url.join("/livez").expect("a constant path is valid")
+    }
+
+    async fn probe(&self, address: &Address, silence_max: Duration) -> bool {
+        let Ok(pool) = self.pool(address, Lane::Probes) else { return false };
+        let is_answered = tokio::select! {
+            biased;
+            response = pool.http.get(self.probe_url()).send() => response.is_ok(),
+            () = pool.silence(silence_max) => false,
+        };
+
+        if !is_answered {
+            address.close_connections(&pool);
+        }
+        is_answered
     }
 }

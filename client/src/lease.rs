@@ -191,6 +191,9 @@ async fn keep_renewing(
     state: watch::Sender<State>,
 ) {
     let ttl = Duration::from_millis(grant.ttl_ms);
+    // By the first renewal, the holder's work may have congested the link too much for a handshake.
+    client.shared.connect(client.lane, sent + ttl / 3).await;
+
     loop {
         sleep_until(sent + ttl / 3).await;
         let Ok(deadline) = state.borrow().deadline() else { return };

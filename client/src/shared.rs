@@ -48,10 +48,12 @@ impl Shared {
         transport: Transport,
         settings: Settings,
     ) -> reqwest::Result<Self> {
-        let http = transport.builder().build()?;
+        // Since this client never connects, it need not read the system's root certificates.
+        let http = transport.builder().tls_certs_only([]).build()?;
         let transport = Arc::new(transport);
-        let endpoints: Vec<_> =
-            urls.into_iter().map(|url| Endpoint::new(url, Arc::clone(&transport))).collect();
+        let is_only = urls.len() == 1;
+        let endpoint = |url| Endpoint::new(url, Arc::clone(&transport), is_only);
+        let endpoints: Vec<_> = urls.into_iter().map(endpoint).collect();
 
         // Start at a random endpoint, so that clients spread over the nodes.
         let preferred = AtomicUsize::new(rand::random_range(0..endpoints.len()));
@@ -138,6 +140,14 @@ impl Shared {
             silence_max: self.attempt_timeout(),
             deadline: Instant::now() + self.settings.timeout,
         }
+    }
+
+    /// Opens a connection of `lane` to the preferred endpoint, if that responds by `deadline`.
+    pub(crate) async fn connect(&self, lane: Lane, deadline: Instant) {
+        let endpoint = self.endpoint(self.preferred());
+        let request = |_url| self.http.get(endpoint.probe_url());
+        let terms = Terms { lane, deadline, ..self.terms() };
+        let _failed = endpoint.send_to_any(request, terms).await;
     }
 
     /// Sends a request without a body to `path` at every endpoint.

@@ -1,5 +1,7 @@
 //! One IP address of an endpoint: its connections, and whether it has failed lately.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,54 +9,32 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// For this long, an address that did not respond ranks behind those that responded with an error.
-const AVOIDED_FOR: Duration = Duration::from_secs(10);
+use super::pool::{Lane, Pool};
 
-/// The kinds of requests that share no connections.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Lane {
-    Application,
-    /// The renewals of leases, which must not wait behind the application's data.
-    Renewals,
-}
+/// For this long, an address that did not respond ranks behind those that responded with an error.
+pub(super) const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Address {
     pub(crate) socket: SocketAddr,
     /// Locked for one lookup or update, never across an await.
     state: Mutex<State>,
+    /// When the last probe ended, and whether it was answered. Held during a probe.
+    last_probe: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     rank: Option<Instant>,
-    /// The start of the first request that was cancelled since the last response.
-    unanswered_since: Option<Instant>,
-    application: Pool,
-    renewals: Pool,
-}
-
-/// The connections of one lane.
-#[derive(Debug, Default)]
-struct Pool {
-    http: Option<Arc<reqwest::Client>>,
-    has_responded: bool,
-    /// When data last arrived in a slow response.
-    congested_at: Option<Instant>,
-}
-
-impl State {
-    fn pool(&mut self, lane: Lane) -> &mut Pool {
-        match lane {
-            Lane::Application => &mut self.application,
-            Lane::Renewals => &mut self.renewals,
-        }
-    }
+    /// For how long cancelled requests have waited since the last response.
+    unanswered_for: Duration,
+    cancelled_at: Option<Instant>,
+    pools: BTreeMap<Lane, Arc<Pool>>,
 }
 
 impl Address {
     pub(super) fn new(socket: SocketAddr) -> Self {
-        Self { socket, state: Mutex::default() }
+        Self { socket, state: Mutex::default(), last_probe: tokio::sync::Mutex::default() }
     }
 
     /// Calls prefer the lowest rank, which is about the time of the last failure.
@@ -66,36 +46,47 @@ impl Address {
         self.rank().is_some_and(|rank| rank > Instant::now())
     }
 
-    /// Returns the lane's HTTP client, and creates it if there is none.
-    pub(super) fn http(
+    /// Returns the lane's pool, and creates it if there is none.
+    pub(super) fn pool(
         &self,
         lane: Lane,
-        create: impl FnOnce() -> reqwest::Result<reqwest::Client>,
-    ) -> reqwest::Result<Arc<reqwest::Client>> {
-        let mut state = self.state.lock();
-        let pool = state.pool(lane);
-        match &pool.http {
-            Some(http) => Ok(Arc::clone(http)),
-            None => Ok(Arc::clone(pool.http.insert(Arc::new(create()?)))),
+        create: impl FnOnce() -> reqwest::Result<Pool>,
+    ) -> reqwest::Result<Arc<Pool>> {
+        match self.state.lock().pools.entry(lane) {
+            Entry::Occupied(entry) => Ok(Arc::clone(entry.get())),
+            Entry::Vacant(entry) => Ok(Arc::clone(entry.insert(Arc::new(create()?)))),
         }
     }
 
-    /// Closes the idle connections of `http`, unless another request has replaced it already.
-    pub(super) fn close_connections(&self, lane: Lane, http: &Arc<reqwest::Client>) {
-        let mut state = self.state.lock();
-        let pool = state.pool(lane);
-        let is_current = pool.http.as_ref().is_some_and(|current| Arc::ptr_eq(current, http));
-        // A short attempt may be over once a distant node has connected, and the next needs that.
-        if is_current && pool.has_responded {
-            *pool = Pool::default();
+    /// Closes the idle connections of `failed`, unless another request has replaced it already.
+    pub(super) fn close_connections(&self, failed: &Arc<Pool>) {
+        if failed.has_connected() {
+            self.state.lock().pools.retain(|_lane, pool| !Arc::ptr_eq(pool, failed));
         }
     }
 
-    pub(super) fn record_response(&self, lane: Lane) {
+    /// Returns the result of `probe`, or that of another caller's probe which ended after `since`.
+    pub(super) async fn share_probe(
+        &self,
+        since: Instant,
+        probe: impl Future<Output = bool>,
+    ) -> bool {
+        let mut last_probe = self.last_probe.lock().await;
+        if let Some((ended, was_answered)) = *last_probe
+            && ended > since
+        {
+            return was_answered;
+        }
+
+        let is_answered = probe.await;
+        *last_probe = Some((Instant::now(), is_answered));
+        is_answered
+    }
+
+    pub(super) fn record_response(&self) {
         let mut state = self.state.lock();
         state.rank = state.rank.map(|rank| rank.min(Instant::now()));
-        state.unanswered_since = None;
-        state.pool(lane).has_responded = true;
+        state.unanswered_for = Duration::ZERO;
     }
 
     /// Sends new calls to other addresses, after a response that reports a problem.
@@ -108,19 +99,16 @@ impl Address {
     pub(crate) fn record_silence(&self) {
         let mut state = self.state.lock();
         state.rank = Some(Instant::now() + AVOIDED_FOR);
-        state.unanswered_since = None;
+        state.unanswered_for = Duration::ZERO;
     }
 
-    /// Returns how long the address has been silent, by all cancellations since its last response.
-    pub(super) fn record_cancellation(&self, sent: Instant) -> Duration {
-        self.state.lock().unanswered_since.get_or_insert(sent).elapsed()
-    }
-
-    pub(super) fn record_congestion(&self, lane: Lane) {
-        self.state.lock().pool(lane).congested_at = Some(Instant::now());
-    }
-
-    pub(super) fn congested_at(&self, lane: Lane) -> Option<Instant> {
-        self.state.lock().pool(lane).congested_at
+    /// Returns for how long cancelled requests have waited since the last response. Time in which
+    /// several of them waited counts once.
+    pub(super) fn record_cancellation(&self, waiting_since: Instant) -> Duration {
+        let mut state = self.state.lock();
+        let previous = state.cancelled_at.replace(Instant::now());
+        let uncounted_since = previous.map_or(waiting_since, |at| at.max(waiting_since));
+        state.unanswered_for += uncounted_since.elapsed();
+        state.unanswered_for
     }
 }

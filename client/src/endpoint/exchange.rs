@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::{join, pending};
 use reqwest::{Request, Response};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::address::{Address, Lane};
-use crate::attempt::{Failed, Received, lost, transport_failure};
+use super::address::Address;
+use super::pool::{Lane, Pool};
+use crate::attempt::{Failed, Received, lost, transport_failure, unreachable};
 
 /// The largest response that the client reads. It fits a page of rows with every byte escaped.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-
-/// A response that takes this long to arrive shows a congested link, on which others must wait.
-const SLOW_RESPONSE: Duration = Duration::from_millis(500);
 
 /// Which connections an attempt uses, and how long it may wait.
 #[derive(Clone, Copy, Debug)]
@@ -29,32 +27,50 @@ pub(crate) struct Terms {
 /// A request in flight.
 pub(crate) struct Exchange {
     pub(crate) address: Arc<Address>,
-    http: Arc<reqwest::Client>,
+    pool: Arc<Pool>,
     terms: Terms,
     sent: Instant,
     is_awaiting_response: bool,
 }
 
 impl Exchange {
-    pub(super) fn new(address: Arc<Address>, http: Arc<reqwest::Client>, terms: Terms) -> Self {
-        Self { address, http, terms, sent: Instant::now(), is_awaiting_response: false }
+    pub(super) fn new(address: Arc<Address>, pool: Arc<Pool>, terms: Terms) -> Self {
+        Self { address, pool, terms, sent: Instant::now(), is_awaiting_response: false }
     }
 
-    /// Sends the request, and waits for the headers of its response. Silence does not end the wait
-    /// while `upload` is pending.
+    /// Sends the request, and waits for the headers of its response.
+    ///
+    /// A pool without a connection must get one within `connect_max`. After that, silence does not
+    /// end the wait while `upload` is pending.
     pub(super) async fn send(
         &mut self,
         request: Request,
+        connect_max: Duration,
         upload: impl Future<Output = ()>,
     ) -> Result<Response, Failed> {
+        let pool = &self.pool;
+        let no_connection = async {
+            sleep(connect_max).await;
+            if pool.has_connected() {
+                pending::<()>().await;
+            }
+        };
+        let silence = async {
+            tokio::select! {
+                () = no_connection => {}
+                _ = join(pool.silence(self.terms.silence_max), upload) => {}
+            }
+        };
+
         self.is_awaiting_response = true;
-        let silence = join(self.silence(), upload);
-        let response = self.wait(self.http.execute(request), silence).await?;
+        let response = self.wait(pool.http.execute(request), silence).await?;
         self.is_awaiting_response = false;
 
-        self.address.record_response(self.terms.lane);
+        self.address.record_response();
         if response.status().is_server_error() {
             self.address.record_error();
+        } else {
+            self.record_progress(self.sent);
         }
         Ok(response)
     }
@@ -62,15 +78,14 @@ impl Exchange {
     /// Reads the whole body of the response.
     pub(crate) async fn receive(&self, mut response: Response) -> Result<Received, Failed> {
         let started = Instant::now();
+        let silence = || self.pool.silence(self.terms.silence_max);
         let mut body = Vec::new();
-        while let Some(chunk) = self.wait(response.chunk(), self.silence()).await? {
+        while let Some(chunk) = self.wait(response.chunk(), silence()).await? {
             if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(lost(0, "the response is too large"));
             }
             body.extend_from_slice(&chunk);
-            if started.elapsed() > SLOW_RESPONSE {
-                self.address.record_congestion(self.terms.lane);
-            }
+            self.record_progress(started);
         }
 
         let headers = std::mem::take(response.headers_mut());
@@ -80,7 +95,15 @@ impl Exchange {
     /// Avoids the address, and closes its idle connections, which have probably died too.
     pub(crate) fn record_failure(&self) {
         self.address.record_silence();
-        self.address.close_connections(self.terms.lane, &self.http);
+        self.address.close_connections(&self.pool);
+    }
+
+    /// Lets other requests wait longer if this one is slow. Quick responses do not count, because
+    /// they show that a request which gets none is not just queued.
+    fn record_progress(&self, started: Instant) {
+        if started.elapsed() > self.terms.silence_max / 4 {
+            self.pool.record_congestion();
+        }
     }
 
     /// Waits for the next part of the response, until `silence` ends or the deadline passes.
@@ -89,34 +112,29 @@ impl Exchange {
         part: impl Future<Output = reqwest::Result<T>>,
         silence: impl Future,
     ) -> Result<T, Failed> {
-        let failed = tokio::select! {
+        let error = tokio::select! {
             biased;
             result = part => match result {
                 Ok(part) => return Ok(part),
-                Err(error) => transport_failure(&error),
+                Err(error) => Some(error),
             },
-            _ = timeout_at(self.terms.deadline, silence) => {
-                lost(0, &format!("timed out waiting for {}", self.address.socket))
-            }
+            _ = timeout_at(self.terms.deadline, silence) => None,
         };
 
         // The deadline may have cut the wait short, and then counts like a cancellation.
         if Instant::now() < self.terms.deadline {
             self.record_failure();
         }
-        Err(failed)
-    }
 
-    /// Ends when no response has made progress for too long.
-    async fn silence(&self) {
-        let mut since = Instant::now();
-        loop {
-            sleep_until(since + self.terms.silence_max).await;
-            match self.address.congested_at(self.terms.lane) {
-                Some(at) if at > since => since = at,
-                _ => return,
+        // The request has been dropped, so a later connection cannot send it.
+        let socket = self.address.socket;
+        Err(match error {
+            Some(error) => transport_failure(&error),
+            None if self.pool.has_connected() => {
+                lost(0, &format!("timed out waiting for {socket}"))
             }
-        }
+            None => unreachable(&format!("timed out connecting to {socket}")),
+        })
     }
 }
 
@@ -124,9 +142,12 @@ impl Drop for Exchange {
     /// A cancellation blames no address. But an application that cancels all its calls early must
     /// still get away from one that never responds.
     fn drop(&mut self) {
-        if self.is_awaiting_response
-            && self.address.record_cancellation(self.sent) > self.terms.silence_max / 2
-        {
+        if !self.is_awaiting_response {
+            return;
+        }
+
+        let unanswered_for = self.address.record_cancellation(self.pool.silent_since(self.sent));
+        if unanswered_for > self.terms.silence_max / 2 {
             self.record_failure();
         }
     }

@@ -71,20 +71,22 @@ impl Name {
     /// Runs `attempt` at the best address, and at the next ones while it cannot connect.
     ///
     /// The best address is one that this call has tried least often, and whose last failure is
-    /// longest ago. So calls stay with an address until it fails.
+    /// longest ago. So calls stay with an address until it fails. `attempt` also gets the number of
+    /// addresses that are left, including its own.
     pub(crate) async fn reach<T, F: Future<Output = Result<T, Failed>>>(
         &self,
         tried: &mut Tried,
         lookup_timeout: Duration,
-        attempt: impl Fn(Arc<Address>) -> F,
+        attempt: impl Fn(Arc<Address>, u32) -> F,
     ) -> Result<T, Failed> {
         let mut addresses = self.addresses(lookup_timeout).await?;
         addresses.sort_by_cached_key(|address| (tried.count(address), address.rank()));
 
         let mut failures = Vec::new();
-        for address in addresses {
+        let count = u32::try_from(addresses.len()).expect("a name has few addresses");
+        for (address, left) in addresses.into_iter().zip((1..=count).rev()) {
             *tried.0.entry(address.socket).or_default() += 1;
-            match attempt(address).await {
+            match attempt(address, left).await {
                 Err(failed) if failed.trouble == Trouble::Unreachable => failures.push(failed),
                 result => return result,
             }
@@ -103,7 +105,10 @@ impl Name {
     }
 
     /// Returns the known addresses. It waits for a lookup only if there are none.
-    async fn addresses(&self, lookup_timeout: Duration) -> Result<Vec<Arc<Address>>, Failed> {
+    pub(super) async fn addresses(
+        &self,
+        lookup_timeout: Duration,
+    ) -> Result<Vec<Arc<Address>>, Failed> {
         if self.url.domain().is_some() {
             self.refresh();
         }

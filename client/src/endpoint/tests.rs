@@ -7,9 +7,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 
+use super::address::AVOIDED_FOR;
 use super::name::Resolver;
 use super::*;
 use crate::retry::Trouble;
@@ -47,10 +49,16 @@ fn ports_in_name(url: &Url) -> io::Result<Vec<SocketAddr>> {
     ports.map(|port| format!("127.0.0.1:{port}").parse().map_err(io::Error::other)).collect()
 }
 
+fn hang(_url: &Url) -> io::Result<Vec<SocketAddr>> {
+    loop {
+        std::thread::park();
+    }
+}
+
 fn endpoint(ports: &[u16], resolver: Resolver) -> Endpoint {
     let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
     let url = format!("http://{}.test", ports.join("-")).parse().unwrap();
-    Endpoint { name: Name::with_resolver(url, resolver), transport: Arc::default() }
+    Endpoint { name: Name::with_resolver(url, resolver), transport: Arc::default(), is_only: true }
 }
 
 fn terms(silence_max: Duration) -> Terms {
@@ -115,16 +123,74 @@ async fn the_attempts_of_a_call_reach_every_address() {
     assert_eq!(servers.map(|server| server.requests.load(SeqCst)), [2, 2, 2]);
 }
 
+/// Returns an endpoint that is resolved already, so that time can be paused.
+async fn resolved(scheme: &str, servers: &[&Server]) -> Endpoint {
+    let ports: Vec<_> = servers.iter().map(|server| server.port.to_string()).collect();
+    let url = format!("{scheme}://{}.test", ports.join("-")).parse().unwrap();
+    let name = Name::with_resolver(url, ports_in_name);
+    name.addresses(Duration::from_secs(300)).await.unwrap();
+
+    let transport = Transport { skip_verify: true, ..Transport::default() };
+    Endpoint { name, transport: Arc::new(transport), is_only: true }
+}
+
+#[tokio::test]
+async fn a_short_call_tries_to_connect_to_every_address_and_knows_that_it_sent_nothing() {
+    let hung = [Server::sending(NOTHING).await, Server::sending(NOTHING).await];
+    let endpoint = resolved("https", &hung.each_ref()).await;
+    tokio::time::pause();
+
+    let timeout = Duration::from_millis(600);
+    let terms = Terms { deadline: Instant::now() + timeout, ..terms(timeout) };
+    let request = get(endpoint.name.url.clone());
+    let failed = endpoint.send(request, terms, &mut Tried::default()).await.err().unwrap();
+    assert_eq!(failed.trouble, Trouble::Unreachable);
+
+    let addresses = endpoint.name.addresses(timeout).await.unwrap();
+    assert!(addresses[0].rank().unwrap() < terms.deadline + AVOIDED_FOR, "it left no time");
+}
+
+#[tokio::test]
+async fn the_time_between_two_cancellations_is_not_silence() {
+    let hung = Server::sending(NOTHING).await;
+    let endpoint = resolved("http", &[&hung]).await;
+    tokio::time::pause();
+
+    for _ in 0..2 {
+        let call = endpoint.send_to_any(get, terms(Duration::from_secs(3)));
+        assert!(tokio::time::timeout(Duration::from_millis(10), call).await.is_err());
+        sleep(Duration::from_secs(2)).await;
+    }
+    assert!(!endpoint.name.is_avoided());
+}
+
+#[tokio::test]
+async fn concurrent_uploads_share_one_probe() {
+    const UPLOADS: usize = 10;
+    let hung = Server::sending(NOTHING).await;
+    let endpoint = resolved("http", &[&hung]).await;
+
+    let upload = |url| get(url).body(vec![0; 100_000]);
+    let terms = terms(Duration::from_millis(400));
+    join_all((0..UPLOADS).map(|_| endpoint.send_to_any(upload, terms))).await;
+    assert!(hung.requests.load(SeqCst) <= UPLOADS + 1);
+}
+
 #[tokio::test]
 async fn a_hung_lookup_ends_the_attempt_before_anything_is_sent() {
-    let endpoint = endpoint(&[1], |_| {
-        loop {
-            std::thread::park();
-        }
-    });
+    let endpoint = endpoint(&[1], hang);
     let failed = endpoint.send_to_any(get, terms(Duration::from_millis(50))).await.err().unwrap();
     assert_eq!(failed.trouble, Trouble::Unreachable);
     assert!(failed.message.contains("cannot resolve http://1.test"), "{}", failed.message);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hung_lookup_leaves_time_for_other_endpoints() {
+    let endpoint = Endpoint { is_only: false, ..endpoint(&[1], hang) };
+
+    let started = Instant::now();
+    assert!(endpoint.send_to_any(get, terms(Duration::from_secs(3))).await.is_err());
+    assert!(started.elapsed() < Duration::from_secs(2));
 }
 
 #[tokio::test]

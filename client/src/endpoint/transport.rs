@@ -7,6 +7,8 @@ use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::redirect::Policy as Redirects;
 use reqwest::{Certificate, ClientBuilder, Identity, Url};
 
+use super::pool::Lane;
+
 /// The timeout for establishing a connection to one address.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -16,6 +18,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval and timeout of HTTP/2 keep-alive pings, which detect an unresponsive node.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The timeout of a ping that waits behind an upload, in buffers that a slow link has to empty.
+const UPLOAD_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The credentials and TLS settings of all connections.
 #[derive(Debug, Default)]
@@ -28,14 +33,25 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Returns an HTTP client that sends all requests for `url` to `socket`.
-    pub(super) fn pinned(&self, url: &Url, socket: SocketAddr) -> reqwest::Result<reqwest::Client> {
+    /// Configures an HTTP client that sends a lane's requests for `url` to `socket`.
+    pub(super) fn pinned(&self, url: &Url, socket: SocketAddr, lane: Lane) -> ClientBuilder {
         let mut http = self.builder().resolve(url.host_str().unwrap_or_default(), socket);
         if url.scheme() == "http" {
             // This saves reading the system's root certificates.
             http = http.tls_certs_only([]);
         }
-        http.build()
+
+        match lane {
+            Lane::Application | Lane::Renewals => http.connect_timeout(CONNECT_TIMEOUT),
+            Lane::Uploads => {
+                // Probes cannot reveal that only this connection has died, but the kernel can.
+                #[cfg(target_os = "linux")]
+                let http = http.tcp_user_timeout(PING_TIMEOUT);
+                http.connect_timeout(CONNECT_TIMEOUT).http2_keep_alive_timeout(UPLOAD_PING_TIMEOUT)
+            }
+            // A probe's handshake shares the link with an upload, so only silence ends it.
+            Lane::Probes => http,
+        }
     }
 
     pub(crate) fn builder(&self) -> ClientBuilder {
@@ -44,7 +60,6 @@ impl Transport {
 
         let authorization = self.bearer.iter().map(|bearer| (AUTHORIZATION, bearer.clone()));
         let mut http = reqwest::Client::builder()
-            .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(PING_TIMEOUT)

@@ -61,7 +61,7 @@ impl Connector {
     }
 
     pub(super) async fn connect(&mut self) -> Result<Channel, Failed> {
-        let attempt = |address: Arc<Address>| async {
+        let attempt = |address: Arc<Address>, _addresses_left| async {
             let channel = self.connect_to(address.socket).await;
             let channel = channel.inspect_err(|_| address.record_silence())?;
             Ok((channel, address))

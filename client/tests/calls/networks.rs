@@ -1,24 +1,25 @@
 //! Tests calls on links that are slow or that fall silent, and leases in a program that is busy.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use client::retry::Policy;
 use client::{Builder, Client};
 use fake::Fault;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, builder};
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// A slow link passes one piece per pause on each connection, so this value takes over a second.
+/// A slow link passes one piece per pause, so this value takes over a second.
 const PIECE_BYTES: usize = 4096;
 const PIECE_PAUSE: Duration = Duration::from_millis(20);
 const LARGE_VALUE_BYTES: usize = 64 * PIECE_BYTES;
@@ -26,7 +27,10 @@ const LARGE_VALUE_BYTES: usize = 64 * PIECE_BYTES;
 /// A TCP relay in front of a server.
 struct Link {
     address: SocketAddr,
-    is_slow: AtomicBool,
+    /// The pause after each piece, if the link is slow.
+    pause: OnceLock<Duration>,
+    /// All connections queue for the link towards the server.
+    uplink: Mutex<()>,
     /// The number of connections so far.
     connections: AtomicUsize,
     /// The connections with a lower number lose all data, and stay open.
@@ -38,7 +42,8 @@ impl Link {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let link = Arc::new(Self {
             address: listener.local_addr().unwrap(),
-            is_slow: AtomicBool::new(false),
+            pause: OnceLock::new(),
+            uplink: Mutex::new(()),
             connections: AtomicUsize::new(0),
             silent_below: AtomicUsize::new(0),
         });
@@ -58,18 +63,24 @@ impl Link {
     }
 
     async fn pass(self: Arc<Self>, number: usize, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
+        let is_upload = from.local_addr().unwrap() == self.address;
         let mut piece = [0; PIECE_BYTES];
         while let Ok(length @ 1..) = from.read(&mut piece).await {
             if number < self.silent_below.load(SeqCst) {
                 continue;
             }
+            let _turn = if is_upload { Some(self.uplink.lock().await) } else { None };
             if to.write_all(&piece[..length]).await.is_err() {
                 return;
             }
-            if self.is_slow.load(SeqCst) {
-                sleep(PIECE_PAUSE).await;
+            if let Some(pause) = self.pause.get() {
+                sleep(*pause).await;
             }
         }
+    }
+
+    fn slow_down(&self, pause: Duration) {
+        self.pause.set(pause).unwrap();
     }
 
     /// Acts like a firewall that has lost its table of connections.
@@ -100,7 +111,7 @@ async fn a_slow_download_outlasts_the_attempt_timeout() {
     let cluster = Cluster::start(1).await;
     cluster.fake.plant("c", b"k", &vec![b'v'; LARGE_VALUE_BYTES]);
     let link = Link::to(cluster.addresses[0]).await;
-    link.is_slow.store(true, SeqCst);
+    link.slow_down(PIECE_PAUSE);
 
     let client = impatient(&[&link]).build().unwrap();
     let row = client.kv("c").get("k").await.unwrap().unwrap();
@@ -111,7 +122,7 @@ async fn a_slow_download_outlasts_the_attempt_timeout() {
 async fn a_slow_upload_outlasts_the_attempt_timeout() {
     let cluster = Cluster::start(1).await;
     let link = Link::to(cluster.addresses[0]).await;
-    link.is_slow.store(true, SeqCst);
+    link.slow_down(PIECE_PAUSE);
 
     let client = impatient(&[&link]).build().unwrap();
     client.kv("c").put("k", vec![b'v'; LARGE_VALUE_BYTES]).await.unwrap();
@@ -119,11 +130,33 @@ async fn a_slow_upload_outlasts_the_attempt_timeout() {
 }
 
 #[tokio::test]
+async fn a_medium_upload_on_a_very_slow_link_outlasts_the_attempt_timeout() {
+    let cluster = Cluster::start(1).await;
+    let link = Link::to(cluster.addresses[0]).await;
+    link.slow_down(PIECE_PAUSE * 4);
+
+    let client = impatient(&[&link]).build().unwrap();
+    client.kv("c").put("k", vec![b'v'; 12 * PIECE_BYTES]).await.unwrap();
+}
+
+#[tokio::test]
+async fn small_writes_that_queue_on_a_slow_link_outlast_the_attempt_timeout() {
+    let cluster = Cluster::start(1).await;
+    let link = Link::to(cluster.addresses[0]).await;
+    link.slow_down(PIECE_PAUSE);
+
+    let client = impatient(&[&link]).build().unwrap();
+    let rows = client.kv("c");
+    let puts = (0..100).map(|_| rows.put("k", "v").into_future());
+    try_join_all(puts).await.unwrap();
+}
+
+#[tokio::test]
 async fn the_timeout_of_a_call_ends_a_slow_download() {
     let cluster = Cluster::start(1).await;
     cluster.fake.plant("c", b"k", &vec![b'v'; LARGE_VALUE_BYTES]);
     let link = Link::to(cluster.addresses[0]).await;
-    link.is_slow.store(true, SeqCst);
+    link.slow_down(PIECE_PAUSE);
 
     let client = impatient(&[&link]).timeout(PIECE_PAUSE * 10).build().unwrap();
     assert_eq!(client.kv("c").get("k").await.unwrap_err().code(), Some("no_answer"));
@@ -195,6 +228,20 @@ async fn calls_that_are_all_cancelled_early_leave_a_silent_endpoint() {
         }
     }
     assert!(other.is_used());
+}
+
+#[tokio::test]
+async fn a_lease_connects_for_its_renewals_before_the_application_fills_the_link() {
+    let cluster = Cluster::start(1).await;
+    let link = Link::to(cluster.addresses[0]).await;
+    let client = builder(&[link.address]).build().unwrap();
+    let _lease = client.lease("c", Duration::from_secs(300)).await.unwrap();
+
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while link.connections.load(SeqCst) < 2 {
+        assert!(Instant::now() < deadline, "only the grant has connected");
+        sleep(Duration::from_millis(20)).await;
+    }
 }
 
 #[test]
