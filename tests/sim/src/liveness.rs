@@ -8,7 +8,7 @@ mod defect;
 use std::time::Duration;
 
 use api::service::Check;
-use api::stall::Stall;
+use api::stall::{Stage, Stall};
 use api::{NodeId, health, majority};
 use oracle::{Fault as FaultLine, Line};
 use rand::RngExt;
@@ -177,6 +177,9 @@ impl Trial {
             self.check_nodes(testbed)?;
         }
 
+        if !self.sound.iter().any(|n| gets_requests(testbed, *n)) {
+            return Err("no sound node is in service".to_owned());
+        }
         let mut serving = self.probers.iter().filter(|prober| gets_requests(testbed, prober.node));
         serving.try_for_each(|prober| prober.check_served_from(served_from))?;
         self.leases.check(testbed)
@@ -218,10 +221,21 @@ impl Trial {
         }
         for &n in &self.sound {
             let stalls = own_stalls(testbed, n);
-            if !gets_requests(testbed, n) || stalls.iter().any(|stall| stall.at_fault) {
+            let is_out = !gets_requests(testbed, n) || stalls.iter().any(|stall| stall.at_fault);
+            if is_out && !self.lags_behind_slow_leader(testbed, n) {
                 return Err(format!("node {n} is sound, but out of service: {stalls:?}"));
             }
         }
         Ok(())
+    }
+
+    /// Whether the only fault of node `n` is that it lags behind a leader with slow links.
+    ///
+    /// Such a leader stays while a majority commits in time, and the replica that lags is bypassed.
+    fn lags_behind_slow_leader(&self, testbed: &Testbed<'_>, n: usize) -> bool {
+        let mut faults = own_stalls(testbed, n).into_iter().filter(|stall| stall.at_fault);
+        matches!(self.defect, Defect::SlowLinks(_))
+            && self.faulty.iter().any(|faulty| is_leader_for(testbed, *faulty, n))
+            && faults.all(|stall| stall.stage == Stage::Replication)
     }
 }
