@@ -152,6 +152,10 @@ async fn inject_all(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
     sleep(plan.run.saturating_sub(start.elapsed())).await;
     // A slow or busy machine needs longer for the same number of operations.
     let goal = plan.goal();
+    let completed = testbed.context.recorder.operations();
+    if completed < goal.ops {
+        progress(&format!("waiting for {} operations, of which {completed} are done", goal.ops));
+    }
     while testbed.context.recorder.operations() < goal.ops && start.elapsed() < plan.run * RUN_MAX {
         sleep(POLL_INTERVAL).await;
     }
