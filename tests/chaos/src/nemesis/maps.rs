@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use rand::RngExt;
 use rand::rngs::SmallRng;
-use tests::{Client, Command};
+use tests::{Client, Command, Node};
 use tokio::time::sleep;
 
 use super::{Injected, POLL_INTERVAL};
@@ -15,7 +15,7 @@ use crate::plan::NODES;
 use crate::testbed::Testbed;
 
 /// The smallest map size that is valid with any plan's groups and snapshot settings.
-const SMALL_MAP: &str = "RDB_STORAGE_MAP_SIZE=20MiB";
+const MAP_BYTES_MIN: u64 = 20 << 20;
 /// The number of candidate keys. Each group owns about a quarter of them or more.
 const KEYS: u32 = 200;
 const VALUE_BYTES: usize = 1_000_000;
@@ -32,7 +32,8 @@ impl Testbed {
         let gid = self.some_group(rng);
         let n = self.some_voter(gid, rng);
         let member = self.member(n);
-        member.set_environment(vec![SMALL_MAP.to_owned()]);
+        let map_bytes = small_map_bytes(&member.node).await?;
+        member.set_environment(vec![format!("RDB_STORAGE_MAP_SIZE={}MiB", map_bytes >> 20)]);
         let restarted = self.restart(&[n], Duration::ZERO).await;
         member.set_environment(Vec::new());
         restarted?;
@@ -88,6 +89,16 @@ impl Testbed {
         }
         Ok(())
     }
+}
+
+/// Returns a map size that the node's states do not fill yet. In a long run, they outgrow any fixed
+/// size, because they keep history and the results of recent writes.
+async fn small_map_bytes(node: &Node) -> Result<u64, String> {
+    let status = node.status().await?;
+    let largest_bytes = status.groups.iter().filter_map(|group| group.state_bytes).max();
+    let largest_bytes = largest_bytes.ok_or("the node has not measured its states yet")?;
+
+    Ok(MAP_BYTES_MIN + largest_bytes)
 }
 
 /// Large rows that belong to one group.
