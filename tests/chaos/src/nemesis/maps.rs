@@ -23,6 +23,8 @@ const VALUE_BYTES: usize = 1_000_000;
 const FREED_ROWS: usize = 32;
 const AT_ONCE: usize = 8;
 const EMPTIED_MAX: Duration = Duration::from_secs(60);
+/// How long a node that has just started may take to measure its states.
+const MEASURED_MAX: Duration = Duration::from_secs(10);
 
 impl Testbed {
     /// Fills a node's map, continues writing, and then deletes the rows.
@@ -94,11 +96,16 @@ impl Testbed {
 /// Returns a map size that the node's states do not fill yet. In a long run, they outgrow any fixed
 /// size, because they keep history and the results of recent writes.
 async fn small_map_bytes(node: &Node) -> Result<u64, String> {
-    let status = node.status().await?;
-    let largest_bytes = status.groups.iter().filter_map(|group| group.state_bytes).max();
-    let largest_bytes = largest_bytes.ok_or("the node has not measured its states yet")?;
-
-    Ok(MAP_BYTES_MIN + largest_bytes)
+    let start = Instant::now();
+    while start.elapsed() < MEASURED_MAX {
+        let status = node.status().await?;
+        let sizes = status.groups.iter().filter_map(|group| group.state_bytes);
+        if let Some(largest_bytes) = sizes.max() {
+            return Ok(MAP_BYTES_MIN + largest_bytes);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Err(format!("{} has not measured its states", node.name))
 }
 
 /// Large rows that belong to one group.
