@@ -38,7 +38,11 @@ impl Testbed {
         member.set_environment(vec![format!("RDB_STORAGE_MAP_SIZE={}MiB", map_bytes >> 20)]);
         let restarted = self.restart(&[n], Duration::ZERO).await;
         member.set_environment(Vec::new());
-        restarted?;
+        if restarted.is_err() {
+            // Healing then restarts the node with its usual map, which later faults rely on.
+            member.kill().await;
+            return restarted;
+        }
         let (small, other) = (&member.node.client, &self.member((n + 1) % NODES).node.client);
         let rows = Rows::choose(other, gid, format!("filler-{}", rng.random::<u32>())).await;
         let mut is_full = false;
