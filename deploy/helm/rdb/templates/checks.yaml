@@ -8,7 +8,7 @@
 {{- fail "YAML has read image.tag as a number, and lost some of it: put it in quotes" }}
 {{- end }}
 {{- if regexMatch "[:@][^/]*$" (trimSuffix "@sha256" .Values.image.repository) }}
-{{- fail "image.repository has a tag or a digest: move it to image.tag, as in 0.6.0@sha256:..." }}
+{{- fail "image.repository has a tag or a digest: move it to image.tag, as in 0.7.0@sha256:..." }}
 {{- end }}
 {{- if eq (int .Values.replicaCount) 2 }}
 {{- fail "two pods tolerate no failure: set replicaCount to 3, or to 1 for development" }}
