@@ -1,9 +1,9 @@
-"""The earlier releases. The script `test` provides their charts, and their images by version."""
+"""The last release. The script `test` provides its chart and its image, named by version."""
 
 import os
 from pathlib import Path
 
-LAST_RELEASE = "0.5.0"
+LAST_RELEASE = "0.6.0"
 
 
 def old_chart(version):

@@ -9,15 +9,15 @@ from commands import ROOT
 from release import CHART
 
 
-def parent_chart(names, chart=ROOT / CHART, tag="first", pods=1):
+def parent_chart(names):
     """Includes the chart once for each alias, with this fullnameOverride."""
     folder = Path(tempfile.mkdtemp())
-    shutil.copytree(chart, folder / "charts/rdb")
+    shutil.copytree(ROOT / CHART, folder / "charts/rdb")
     dependencies = [{"name": "rdb", "version": "*", "alias": alias} for alias in names]
     parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
     (folder / "Chart.yaml").write_text(json.dumps(parent))
 
-    common = {"image": {"repository": "localhost/rdb", "tag": tag}, "replicaCount": pods}
+    common = {"image": {"repository": "localhost/rdb", "tag": "first"}, "replicaCount": 1}
     values = {alias: common | {"fullnameOverride": name} for alias, name in names.items()}
     (folder / "values.yaml").write_text(json.dumps(values))
     return folder

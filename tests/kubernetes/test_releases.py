@@ -1,13 +1,13 @@
-"""Upgrades from the chart and the programs of earlier releases."""
+"""Upgrades from the chart and the programs of the last release."""
 
 import unittest
 
-from commands import CommandError, run
 from old_releases import LAST_RELEASE, old_chart, releases
 from pki import Ca
 from release import CHART, IMAGE, TIMEOUT, Release, value_flags
-from subcharts import parent_chart, service_pods
 from writes import CheckedWrites
+
+OLD_VALUES = {"image.tag": LAST_RELEASE, "settings.log.format": "json"}
 
 
 def apply_template(release, chart, values):
@@ -20,21 +20,17 @@ def apply_template(release, chart, values):
     release.log(f"applied {chart}")
 
 
-class Upgrades:
-    """The tests for every earlier release. A subclass names it in `version`."""
-
-    def old_values(self):
-        return {"image.tag": self.version, "settings.log.format": "json"}
-
+class FromLastRelease(unittest.TestCase):
     def test_helm_upgrades_the_chart_and_then_the_image(self):
         with Release("released") as release:
-            release.install(self.old_values(), old_chart(self.version))
+            release.install(OLD_VALUES, old_chart(LAST_RELEASE))
             with CheckedWrites(release) as writes:
                 release.upgrade({})
-                self.assertEqual(releases(release), {self.version})
+                release.wait_healthy()
+                self.assertEqual(releases(release), {LAST_RELEASE})
                 release.upgrade({"image.tag": "first"})
                 release.wait_healthy()
-            self.assertNotIn(self.version, releases(release))
+            self.assertNotIn(LAST_RELEASE, releases(release))
             self.assertEqual(writes.failed_requests, [])
 
     def test_rendered_manifests_upgrade_both_at_once(self):
@@ -42,39 +38,10 @@ class Upgrades:
             ca = Ca()
             release.ca = ca.certificate
             release.put_secret("ca", ca.secret())
-            values = self.old_values() | {"tls.caSecret": "ca"}
-            apply_template(release, old_chart(self.version), values)
+            values = OLD_VALUES | {"tls.caSecret": "ca"}
+            apply_template(release, old_chart(LAST_RELEASE), values)
             with CheckedWrites(release) as writes:
                 apply_template(release, CHART, values | {"image.tag": "first"})
                 release.wait_healthy()
-            self.assertNotIn(self.version, releases(release))
+            self.assertNotIn(LAST_RELEASE, releases(release))
             self.assertEqual(writes.failed_requests, [])
-
-
-class FromLastRelease(Upgrades, unittest.TestCase):
-    version = LAST_RELEASE
-
-
-class From040(Upgrades, unittest.TestCase):
-    version = "0.4.0"
-
-    def test_two_subcharts_are_separated_once_their_pods_are_labelled(self):
-        names = {"orders": "orders", "sessions": "sessions"}
-        with Release("siblings") as release:
-            old = parent_chart(names, old_chart(self.version), tag=self.version, pods=3)
-            release.helm("install", "shop", old, "--wait", TIMEOUT)
-            for name in names:
-                release.kubectl("exec", f"{name}-0", "--", "rdbctl", "put", "c", "owner", name)
-
-            upgrade = ["upgrade", "shop", parent_chart(names, pods=3), "--wait", TIMEOUT]
-            for _ in names:
-                with self.assertRaisesRegex(CommandError, "kubectl label") as rejected:
-                    release.helm(*upgrade)
-                run(*rejected.exception.output.split("`")[1].split())
-            release.helm(*upgrade)
-
-            for name in names:
-                pods = [f"{name}-{number}" for number in range(3)]
-                self.assertEqual(service_pods(release, name), pods)
-                owner = release.kubectl("exec", pods[2], "--", "rdbctl", "get", "c", "owner")
-                self.assertEqual(owner.strip(), name)

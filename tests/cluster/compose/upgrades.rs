@@ -14,7 +14,7 @@ use tests::{binary, readme, released};
 use crate::backups::{has_rows, put};
 use crate::proxy;
 
-const OLD: &str = "0.5.0";
+const OLD: &str = "0.6.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
 const NODES: usize = 3;
 
@@ -39,11 +39,11 @@ const CREATE_CHECKOUT: &str = r#"
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_and_its_way_back_keep_all_rows() {
     let compose = Compose::prepare();
-    let old = [released::binary(released::V0_5).await, released::rdbctl(released::V0_5).await];
+    let old = [released::binary(released::V0_6).await, released::rdbctl(released::V0_6).await];
     provide_programs(&compose, OLD, &old[0], &old[1]);
     provide_programs(&compose, NEW, &binary::path(), &binary::built("rdbctl"));
     let mut create = shell(&compose, CREATE_CHECKOUT);
-    printed(create.env("COMMIT", released::V0_5).env("OLD", OLD).env("NEW", NEW));
+    printed(create.env("COMMIT", released::V0_6).env("OLD", OLD).env("NEW", NEW));
 
     let start = format!("cd ~/checkout && ./startupDev.sh --auth --binaries ~/programs/{OLD}");
     let mut start = shell(&compose, &start);
