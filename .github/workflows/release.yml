@@ -16,6 +16,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
+          # check-package builds the last release from the history.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
       - name: Build the programs on Debian 12
