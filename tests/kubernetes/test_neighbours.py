@@ -15,22 +15,25 @@ class Neighbours(unittest.TestCase):
             for service in ["shop-rdb", "sessions"]:
                 self.assertEqual(service_pods(release, service), [f"{service}-0"])
 
-    def test_single_subchart_still_selects_the_pods_of_an_earlier_chart(self):
-        services = "--show-only=charts/orders/templates/services.yaml"
-        manifest = run("helm", "template", parent_chart({"orders": "orders"}), services)
-        selector = manifest.split("selector:")[1].split("ports:")[0]
-        self.assertNotIn("rdb-cluster", selector)
-
     def test_subcharts_need_different_names(self):
         with self.assertRaisesRegex(CommandError, "its own fullnameOverride"):
             run("helm", "template", parent_chart({"orders": "", "sessions": ""}))
 
-    def test_deeper_subchart_must_be_told_of_a_sibling(self):
+    def test_subcharts_at_different_depths_select_their_own_pods(self):
         parent = parent_chart({"orders": "orders"})
         shutil.move(parent_chart({"sessions": "sessions"}), parent / "charts/shop")
-        with self.assertRaisesRegex(CommandError, "selectByCluster=true for sessions"):
-            run("helm", "template", parent)
-        run("helm", "template", parent, "--set=shop.sessions.selectByCluster=true")
+        for name, chart in [("orders", "orders"), ("sessions", "shop/charts/sessions")]:
+            services = f"--show-only=charts/{chart}/templates/services.yaml"
+            manifest = run("helm", "template", parent, services)
+            selector = manifest.split("selector:")[1].split("ports:")[0]
+            self.assertIn(f'rdb-cluster: "{name}"', selector)
+
+    def test_upgrade_fails_if_the_services_would_lose_a_pod(self):
+        with Release("unlabelled") as release:
+            release.install({"replicaCount": 1})
+            release.kubectl("label", "pod", "rdb-0", "rdb-cluster-")
+            with self.assertRaisesRegex(CommandError, "rdb-0, which lacks the label"):
+                release.start_upgrade({})
 
     def test_copy_in_another_namespace_does_not_start(self):
         with Release("original") as original, Release("copy") as copy:

@@ -38,6 +38,7 @@ REJECTED = [
     ({"extraEnv": [{"name": "PORT", "value": 80}]}, "value"),
     ({"recovery.pausedPods": ["rdb-3"]}, "recovery.pausedPods"),
     ({"prometheusRule": {"enabled": True, "disabled": ["NoLeader"]}}, "no alert NoLeader"),
+    ({"serviceAccountName": "mine"}, "serviceAccount.name=mine"),
     (SHARED_CERT | {"tls.lifetime": "90d"}, "tls.lifetime"),
 ]
 
@@ -81,7 +82,6 @@ FEATURES = {
     "tolerations": [{"key": "my-taint", "operator": "Exists"}],
     "podLabels": {"team": "my-team"},
     "podAnnotations": {"note": "my-note"},
-    "serviceAccountName": "my-account",
     "topologySpreadConstraints": [
         {
             "topologyKey": "my-rack",
@@ -98,7 +98,7 @@ FEATURES = {
     "commonLabels": {"owner": "my-owner", "app.kubernetes.io/name": "ignored"},
     "commonAnnotations": {"contact": "my-contact"},
     "hooks": {"annotations": {"note": "my-job"}, "podAnnotations": {"note": "my-hook"}},
-    "serviceAccount": {"create": True, "annotations": {"role": "my-role"}},
+    "serviceAccount": {"create": True, "name": "my-account", "annotations": {"role": "my-role"}},
     "livenessProbe": {"exec": {"command": ["my-probe"]}},
     "startupProbe": {"failureThreshold": 60},
     "updateStrategy": {"type": "OnDelete"},
@@ -173,6 +173,11 @@ class Values(unittest.TestCase):
         # Null is how Helm's users remove the first two, and the others have required values.
         sections -= {"resources", "podSecurityContext", "image", "tls"}
         self.assertEqual(render_file("".join(f"{name}:\n" for name in sections)), render_file(""))
+
+    def test_removed_values_that_an_upgrade_reuses_have_no_effect(self):
+        for select in ("false", "true"):
+            reused = f'{{serviceAccountName: "", selectByCluster: {select}}}'
+            self.assertEqual(render_file(reused), render_file(""))
 
     def test_tag_of_digits_stays_as_it_is(self):
         self.assertIn('"rdb:20270105"', render_file("image: {tag: 20270105}"))

@@ -11,9 +11,6 @@ imagePullSecrets: []
 # Applies a parent chart's global.imageRegistry, imagePullSecrets, and storageClass or
 # defaultStorageClass. The storage class of an existing release cannot change.
 useGlobal: false
-# Selects pods by the label rdb-cluster even if the chart sees no second rdb subchart. An error tells
-# you if you need this.
-selectByCluster: false
 
 # The number of nodes: 3 to 32, or 1 for development. Change it with `helm upgrade`, not with
 # `kubectl scale`.
@@ -155,8 +152,6 @@ serviceAccount:
   # With `create`, the default is the name of the StatefulSet.
   name: ""
   annotations: {}
-# An alias of serviceAccount.name.
-serviceAccountName: ""
 
 podDisruptionBudget:
   enabled: true

@@ -3,22 +3,10 @@ app.kubernetes.io/name: rdb
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Not empty if the release has a second cluster, as far as first/siblings.yaml has seen. */}}
-{{- define "rdb.hasSiblings" -}}
-{{- if or .Values.selectByCluster (gt (len .Release.rdbClusters) 1) }}yes
-{{- else }}{{ $_ := set .Release "rdbAssumedAlone" (include "rdb.name" .) }}
-{{- end }}
-{{- end }}
-
-{{/*
-Selects all pods of this cluster. Those of chart 0.4.0 lack rdb-cluster, so selecting by it without
-need would empty the Services during their upgrade.
-*/}}
+{{/* Selects all pods of this cluster. A release has several if it includes the chart twice. */}}
 {{- define "rdb.clusterSelector" -}}
 {{ include "rdb.releaseSelector" . }}
-{{- if include "rdb.hasSiblings" . }}
 rdb-cluster: {{ include "rdb.name" . | quote }}
-{{- end }}
 {{- end }}
 
 {{/* Selects the nodes, but not the pods of hooks and tests. */}}
@@ -29,7 +17,7 @@ app.kubernetes.io/component: node
 
 {{/* The labels of every object. Takes {root, labels}. */}}
 {{- define "rdb.labels" -}}
-{{- $own := set (include "rdb.releaseSelector" .root | fromYaml) "rdb-cluster" (include "rdb.name" .root) }}
+{{- $own := include "rdb.clusterSelector" .root | fromYaml }}
 {{- merge $own (.labels | default dict) .root.Values.commonLabels | toYaml }}
 {{- end }}
 

@@ -17,5 +17,5 @@
 {{/* The ServiceAccount of all pods. Empty means the namespace's default. */}}
 {{- define "rdb.serviceAccount" -}}
 {{- $own := ternary "" (include "rdb.name" .) (not .Values.serviceAccount.create) }}
-{{- .Values.serviceAccount.name | default .Values.serviceAccountName | default $own }}
+{{- .Values.serviceAccount.name | default $own }}
 {{- end }}

@@ -16,6 +16,15 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
 {{- fail "the name must start with a letter and have at most 52 characters from a-z, 0-9 and -: set fullnameOverride" }}
 {{- end }}
+{{- /* All subcharts share .Release. */}}
+{{- $siblings := .Release.rdbClusters | default list }}
+{{- if has $name $siblings }}
+{{- fail (printf "two rdb subcharts have the name %s: give each its own fullnameOverride" $name) }}
+{{- end }}
+{{- $_ := set .Release "rdbClusters" (append $siblings $name) }}
+{{- with .Values.serviceAccountName }}
+{{- fail (printf "rename serviceAccountName to serviceAccount.name; with --reuse-values, pass --set serviceAccountName=,serviceAccount.name=%s" ($.Values.serviceAccount.name | default .)) }}
+{{- end }}
 {{- if and $tls.existingSecret (not $tls.sharedCert) }}
 {{- fail "with tls.existingSecret, any pod can act as any other node (see SECURITY.md): set tls.sharedCert=true to accept that, or use tls.caSecret" }}
 {{- end }}
@@ -59,12 +68,10 @@
 {{- fail (printf "recovery.pausedPods: %s is not one of %s" . (join ", " $pods)) }}
 {{- end }}
 {{- end }}
-{{- if include "rdb.hasSiblings" . }}
 {{- range $pods }}
 {{- $labels := ((lookup "v1" "Pod" $.Release.Namespace .).metadata).labels }}
 {{- if and $labels (not (hasKey $labels "rdb-cluster")) }}
-{{- fail (printf "the Services would lose the running pods: first run `kubectl label -n %s pod %s rdb-cluster=%s`" $.Release.Namespace (join " " $pods) $name) }}
-{{- end }}
+{{- fail (printf "the Services would lose the pod %s, which lacks the label rdb-cluster: from chart 0.4.0, upgrade to 0.6.0 first" .) }}
 {{- end }}
 {{- end }}
 {{- $ports := list 8080 7402 }}
