@@ -14,12 +14,11 @@
           args:
             - config
             - show
+            - --validate
             {{- include "rdb.nodeFlags" . | indent 12 }}
           {{- include "rdb.container" . | nindent 10 }}
           {{- include "rdb.hookResources" . | nindent 10 }}
           env:
-            # Unlike a flag, a variable also works with the image of release 0.4.0, which ignores it.
-            - {name: RDB_SHOW_VALIDATE, value: "true"}
             {{- include "rdb.nodeEnv" . | nindent 12 }}
             {{- range deepCopy (.Values.extraEnv | default list) }}
             {{- range pick (.valueFrom | default dict) "secretKeyRef" "configMapKeyRef" }}

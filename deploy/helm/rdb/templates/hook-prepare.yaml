@@ -1,5 +1,5 @@
 {{- if not .Values.recovery.pausedPods }}
-{{- /* The Service lacks the pods that are not ready, which under release 0.4.0 includes full ones. */}}
+{{- /* The Service lacks the pods that are not ready, and may have none during an outage. */}}
 {{- $endpoints := list (print (include "rdb.host" .) ":8080") }}
 {{- range include "rdb.initialMembers" . | splitList "," }}
 {{- $endpoints = append $endpoints (printf "%s.%s:8080" . (include "rdb.peerDomain" $)) }}
@@ -20,12 +20,13 @@
             - prepare
             - --prefix={{ include "rdb.name" . }}-
             - --to={{ .Values.replicaCount }}
+            {{- if .Values.upgrade.requireAllPods }}
+            - --check-restart
+            {{- end }}
             - --endpoints={{ join "," $endpoints }}
           {{- include "rdb.rdbctl" . | nindent 10 }}
             # The ConfigMap still has the old number. Argo CD also runs this hook before it exists.
             - name: RDBCTL_SCALE_FROM
               valueFrom:
                 configMapKeyRef: {name: {{ include "rdb.name" . }}-cluster, key: replicaCount, optional: true}
-            # Unlike a flag, a variable also works with the image of release 0.4.0, which ignores it.
-            - {name: RDBCTL_SCALE_CHECK_RESTART, value: "{{ .Values.upgrade.requireAllPods }}"}
 {{- end }}
