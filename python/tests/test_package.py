@@ -50,7 +50,7 @@ def test_the_fixture_gives_each_test_an_empty_collection(monkeypatch):
     assert "cannot find the program ./none" in python("-m", "pytest", "--rdb-binary=./none").stdout
 
 
-def test_the_plugin_keeps_the_names_and_scopes_of_release_0_5(pytestconfig):
+def test_the_plugin_has_the_documented_names_and_scopes(pytestconfig):
     plugin = pytestconfig.pluginmanager.get_plugin("rdb_client")
     assert plugin.__name__ == "rdb_client.pytest_plugin"
 

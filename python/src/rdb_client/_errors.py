@@ -18,7 +18,7 @@ class Error(Exception):
 
 
 class ConditionFailed(Error):
-    """`if_absent`, `if_version`, `ensure` or `require` did not hold."""
+    """`if_absent`, `if_version` or `ensure` did not hold."""
 
 
 class Conflict(Error):

@@ -80,7 +80,7 @@ async def test_a_function_does_not_run_again_after_an_unknown_commit(relayed, re
 
 async def test_omitted_results_do_not_hide_the_outcome(relayed, relay):
     def sell(tx):
-        tx.require("n", ">=", 7)
+        tx.ensure("n", ">=", 7)
         tx.increment("n", -7)
 
     relay.always("increment", omit_results)

@@ -12,14 +12,13 @@ from ._adapter import rdb, together
 from .support import LONG, compact, contents, fails
 
 
-@pytest.mark.parametrize("guard", ["ensure", "require"])
-async def test_guarded_decrements_neither_conflict_nor_oversell(shop, guard):
+async def test_guarded_decrements_neither_conflict_nor_oversell(shop):
     await shop.put("stock", "12")
     runs = []
 
     def buy(tx, user):
         runs.append(user)
-        getattr(tx, guard)("stock", ">=", 1)
+        tx.ensure("stock", ">=", 1)
         tx.increment("stock", -1)
         tx.push("orders", user)
         return user
@@ -88,15 +87,6 @@ async def test_an_update_of_the_lifetime_leaves_the_number_to_ensure(shop):
     await shop.put("n", "4")
     await shop.transact(lambda tx: [tx.update("n", ttl=LONG), tx.ensure("n", "=", 4)])
     assert (await shop.get("n")).ttl
-
-
-async def test_require_after_a_write_sees_the_old_number_and_warns(shop):
-    await shop.put("n", "3")
-    with pytest.warns(RuntimeWarning, match="'n'.*use ensure") as caught:
-        await shop.transact(lambda tx: [tx.increment("n", -3), tx.require("n", ">=", 3)])
-
-    assert caught[0].filename == __file__
-    assert await contents(shop) == {"n": b"0"}
 
 
 async def test_only_a_transaction_inside_a_function_warns(shop):
@@ -219,20 +209,20 @@ async def test_pushes_merge_and_their_entries_stay_invisible(shop):
     assert [row.value for row in await shop.tail("feed", 9)] == [b"b", b"a"]
 
 
-async def test_a_requirement_that_follows_from_an_outdated_read_is_a_conflict(shop):
+async def test_a_condition_that_follows_from_an_outdated_read_is_a_conflict(shop):
     await shop.put("n", "1")
 
     async def function(tx):
         number = int((await tx.get("n")).value)
         if number == 1:
             await shop.put("n", "2")
-        tx.require("n", "==", number)
+        tx.ensure("n", "==", number)
         return number
 
     assert await shop.transact(function) == 2
     await shop.put("n", "1_0")
     with fails(rdb.ConditionFailed, "mismatch", "'n' must be != 0, but is not a number"):
-        await shop.transact(lambda tx: tx.require("n", "!=", 0))
+        await shop.transact(lambda tx: tx.ensure("n", "!=", 0))
 
 
 async def test_a_compaction_reruns_a_function_that_catches_it(shop, cluster):

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 
 from .. import _writes
-from .._arguments import Data, as_keys, as_limit, as_text
+from .._arguments import Data, as_keys, as_limit
 from .._clock import Deadline, backoff
 from .._conditions import Condition, Relation
 from .._errors import Compacted, Conflict, OutcomeUnknown, Rejected, Unavailable
@@ -40,7 +40,6 @@ class Transaction:
         self._scanned: list[KeyRange] = []
         self._writes: dict[bytes, list[Write]] = {}
         self._conditions: list[Condition] = []
-        self._has_ensured = False
         self._has_returned = False
         self._has_lost_snapshot = False
 
@@ -144,16 +143,6 @@ class Transaction:
         self._check_running()
         condition = Condition.of(key, op, number)
         self._conditions.append(condition.after(self._writes.get(condition.key, [])))
-        self._has_ensured = True
-
-    def require(self, key: Data, op: Relation, number: int) -> None:
-        """Acts like `ensure`, but sees the number before this transaction's writes."""
-        self._check_running()
-        condition = Condition.of(key, op, number)
-        if condition.key in self._writes:
-            problem = f"require does not see the earlier write to {as_text(condition.key)!r}"
-            warnings.warn(f"{problem}; use ensure", RuntimeWarning, stacklevel=2)
-        self._conditions.append(condition)
 
     def _check_running(self) -> None:
         if self._has_returned:
@@ -218,7 +207,7 @@ class Transaction:
 
     async def _prefer_failed_ensure(self) -> None:
         """Raises the error of an `ensure` that would have ended the function before another one."""
-        if self._has_ensured:
+        if self._conditions:
             with suppress(Unavailable):
                 await self._check_conditions()
 
