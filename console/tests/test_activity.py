@@ -6,10 +6,10 @@ import signal
 from browser import NARROW, WIDE, ConsoleTest
 
 MOCK_ROUTES = """
-    const [bodies, status] = arguments;
+    const [bodies] = arguments;
     const real = fetch;
     window.fetch = async (path, options) =>
-        path in bodies ? Response.json(bodies[path], { status }) : real(path, options);
+        path in bodies ? Response.json(bodies[path]) : real(path, options);
 """
 
 LABELS = {"principal": "token:web", "address": "10.0.0.1", "collection": "app", "op": "get"}
@@ -21,10 +21,10 @@ def reports(**nodes):
 
 
 class Activity(ConsoleTest):
-    def visit_with_responses(self, top, slow, status=200):
+    def visit_with_responses(self, top, slow):
         """Opens the view on exact numbers, which a real cluster cannot be made to report."""
         self.visit("access")
-        self.page.run(MOCK_ROUTES, {"/v1/top": top, "/v1/slow": slow}, status)
+        self.page.run(MOCK_ROUTES, {"/v1/top": top, "/v1/slow": slow})
         self.page.click("Activity")
 
     def test_requests_appear_with_their_names_and_keys_as_text(self):
@@ -74,10 +74,6 @@ class Activity(ConsoleTest):
 
         self.page.click("Next", "#slow")
         self.page.see_all("#slow .range div", ["a", "a to b", "a to the end", "the start to b"])
-
-    def test_a_node_without_the_routes_is_explained(self):
-        self.visit_with_responses({}, {}, status=404)
-        self.page.see("main", "This node does not report activity")
 
 
 class ActivityWithoutQuorum(ConsoleTest):

@@ -3,7 +3,7 @@
 import { json } from "./http.js";
 
 /**
- * A report is `null` if its node did not respond, or runs an older release.
+ * A report is `null` if its node did not respond.
  * @template Report
  * @typedef {{nodes: {name: string, report: Report | null}[]}} Reports
  */

@@ -64,12 +64,7 @@ export async function checkToken(secret) {
 export async function readAccess(signal) {
   /** @param {string} list Its response has one field, with the same name. */
   const read = (list) => json({ path: `/v1/auth/${list}`, signal });
-  // Behind a proxy, the request may reach a node of release 0.3.0, which has no users.
-  const users = read("users").catch((error) => {
-    if (failedWith(error, 404)) return { users: [] };
-    throw error;
-  });
-  const lists = await Promise.all([read("roles"), read("tokens"), users, read("certs")]);
+  const lists = await Promise.all(["roles", "tokens", "users", "certs"].map(read));
   return Object.assign({}, ...lists);
 }
 

@@ -31,7 +31,7 @@ import { json } from "./http.js";
  * @property {boolean} reachable
  * @property {boolean | null} ready
  * @property {{free_bytes: number} | null} storage
- * @property {string | null} [release] Unknown if the node is down, or runs 0.3.0 or earlier.
+ * @property {string | null} release Unknown if the node is down.
  * @property {string | null} [zone]
  */
 
@@ -107,7 +107,7 @@ import { json } from "./http.js";
  * @property {Group[]} groups
  * @property {Step[]} steps
  * @property {Transfer[]} transfers
- * @property {{node_zones: Record<string, string>, dedicated_groups: number[]}} [placement]
+ * @property {{node_zones: Record<string, string>, dedicated_groups: number[]}} placement
  */
 
 /**

@@ -75,7 +75,7 @@ function cards(cluster, offer) {
  * @param {Offer} offer
  */
 function nodeTable({ nodes, placement }, offer) {
-  const zones = new Map(Object.entries(placement?.node_zones ?? {}));
+  const zones = new Map(Object.entries(placement.node_zones));
   /** @param {Member} node */
   const zone = (node) => zones.get(node.name) ?? NONE;
   return table(nodes, (node) => node.node_id, [
@@ -123,7 +123,7 @@ function nodeChanges({ name: subject, state }) {
  */
 function groupTable(cluster, offer) {
   const groups = cluster.groups.filter((group) => group.gid !== 0);
-  const dedicated = new Set(cluster.placement?.dedicated_groups);
+  const dedicated = new Set(cluster.placement.dedicated_groups);
   if (groups.length === 0) return emptyState("There is no data group", "Add one to accept writes.");
   return table(groups, (group) => group.gid, [
     { title: "Group", cell: (group) => groupLabel(group.gid) },
