@@ -96,15 +96,9 @@ inspect() {
 
 # Fails if containers with the same names belong to a cluster in another RDB_HOME.
 check_home() {
-    local mounted='{{range .Mounts}}{{if eq .Destination "/etc/rdb/certs"}}{{.Source}}{{end}}{{end}}'
     local name home
     for name in rdbproxy rdb_replica_0; do
         home=$(inspect $name '{{index .Config.Labels "rdb.home"}}')
-        if [ -z "$home" ]; then
-            # Containers of 0.1.0 have no label. Docker Desktop puts a prefix before mounts.
-            home=$(inspect $name "$mounted")
-            home=${home%/rdb/certs/containers/*} home=${home#/host_mnt}
-        fi
         [ -z "$home" ] || [ "$home" = "$RDB_HOME" ] || [ "$home" -ef "$RDB_HOME" ] ||
             fail "there is a cluster already, with its files in $home" \
                 "stop it first: RDB_HOME=$(printf %q "$home") ./stopDev.sh"

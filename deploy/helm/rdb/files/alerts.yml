@@ -247,9 +247,9 @@ groups:
         annotations:
           summary: "An upgrade is not finished"
           description: >-
-            Some nodes may still run an older release. Until they are upgraded or removed, groups
-            cannot be changed, and with release 0.1.0 neither can nodes. Run rdbctl status to list
-            them.
+            Some nodes may run an older release. One that is too old counts as absent, and upgraded
+            nodes serve nothing below cluster version 6. Run rdbctl status to list the nodes to
+            upgrade.
           runbook: docs/operations/upgrade.md#upgrade-a-cluster
 
       - alert: RdbChangeStalls
