@@ -9,12 +9,6 @@ pub mod audit;
 mod change;
 #[cfg(feature = "passwords")]
 mod password;
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::AuthStore as Rights;
-#[doc(hidden)]
-pub use self::Permission as Right;
-
 #[cfg(test)]
 mod tests;
 mod token;
@@ -29,9 +23,6 @@ use serde::{Deserialize, Serialize};
 pub use change::{AuthPart, Change, RoleChange};
 pub use token::{Listed, Token, TokenHash, TokenId};
 pub use user::{ListedUser, PasswordHash, Salt, User, UserChange, Users};
-
-#[doc(hidden)]
-pub use crate::version::AUTH as LEVEL;
 
 /// The role that has every permission. It cannot be changed.
 pub const ADMIN: &str = "admin";

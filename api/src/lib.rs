@@ -50,10 +50,3 @@ pub use outcome::{ApplyError, CommandResult, CommandResults, Outcome, Verdict};
 pub use payload::{Content, Payload};
 pub use service::{Applied, Unavailable};
 pub use shard::ShardSet;
-
-// The paths in release 0.2.0.
-#[doc(hidden)]
-pub use {
-    auth as rights, metrics as figures, outcome::Answer, outcome::Answers, outcome::Rejection,
-    service as refusal, service::Refusal,
-};

@@ -283,12 +283,6 @@ pub const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A watch counts as stalled after its group has had no confirmed leader for this long.
 pub const WATCH_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::RESULT_VALUES_BYTES_MAX as ANSWER_VALUES_BYTES_MAX;
-#[doc(hidden)]
-pub use self::TOKEN_USE_INTERVAL as TOKEN_USE_EVERY;
-
 const _: () = assert!(ENTRY_BYTES_MAX > TXN_BYTES_MAX + 128 * TXN_OPS_HARD_MAX);
 const _: () = assert!(
     ETCD_WRITE_RESULT_BYTES_MAX as u64

@@ -131,11 +131,3 @@ impl OutsideId {
         }
     }
 }
-
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::Ack as Ran;
-#[doc(hidden)]
-pub use self::RequestError as Failure;
-#[doc(hidden)]
-pub use self::Unavailable as Refusal;

@@ -60,10 +60,6 @@ pub fn initial_owner(shard: ShardId, groups: u32) -> GroupId {
     GroupId(1 + u32::from(shard.0) * groups / u32::from(SHARDS))
 }
 
-// The name in release 0.2.0.
-#[doc(hidden)]
-pub use self::initial_owner as founding_owner;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

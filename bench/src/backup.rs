@@ -85,7 +85,7 @@ async fn write_random_rows(client: &Client, rows: u64) -> Result<(), String> {
         for row in (0..rows).filter(|row| row % WRITERS == writer) {
             random.read_exact(&mut bytes).map_err(text)?;
             let value = STANDARD.encode(&bytes);
-            client.put(COLLECTION, &row.to_string(), &value).await.map_err(text)?;
+            client.kv(COLLECTION).put(row.to_string(), &value).await.map_err(text)?;
         }
         Ok::<_, String>(())
     };

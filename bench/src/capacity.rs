@@ -148,8 +148,8 @@ impl Capacity {
 async fn balance_leaders(cluster: &Cluster) -> Result<(), String> {
     let client = cluster.library();
     for _ in 0..BALANCE_ATTEMPTS {
-        let plan = client.order(&AdminOp::BalanceLeaders, false).await;
-        if plan.map_err(|error| error.to_string())?.handovers.is_empty() {
+        let response = client.administer(&AdminOp::BalanceLeaders.into(), false).await;
+        if response.map_err(|error| error.to_string())?.plan.handovers.is_empty() {
             return Ok(());
         }
         sleep(BALANCE_PAUSE).await;

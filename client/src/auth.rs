@@ -31,8 +31,6 @@
 use std::fmt;
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use api::auth::Right;
 pub use api::auth::audit::{Actor, Record};
 pub use api::auth::{
     Binding, Changed, Limit, Listed, ListedUser, Named, Permission, Role, RoleChange, Rule, TokenId,

@@ -8,44 +8,15 @@
 //! `*` if access control is enabled. `rdbctl backup` uses them to write a backup file.
 
 pub use api::backup::{Backup, BackupId, Cut, Extension, Spool};
-use api::limits::RANGE_ROWS_MAX;
 pub use api::schedule::{Backups, NodeBackups, StoredBackup};
 use bytes::Bytes;
 use reqwest::Method;
 
-use crate::calls::Range;
-use crate::entry::Entries;
 use crate::error::Error;
 use crate::handle::Client;
 use crate::manage::RestRequest;
 
-/// One page of rows from [`Client::pairs`]. Superseded by [`Listing`](crate::Listing).
-#[doc(hidden)]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pairs {
-    /// The key and value of each row, in key order.
-    pub rows: Vec<(Bytes, Bytes)>,
-    /// The position at which the next page starts, or `None` if this is the last page. Repeat the
-    /// call with this cursor to continue.
-    pub cursor: Option<String>,
-}
-
 impl Client {
-    /// Returns one page of rows from the key `start` on, and is never a stale read. Superseded by
-    /// [`Kv::scan`](crate::Kv::scan).
-    #[doc(hidden)]
-    pub async fn pairs(
-        &self,
-        collection: &str,
-        start: &str,
-        cursor: Option<&str>,
-    ) -> Result<Pairs, Error> {
-        let range = Range { start, limit: Some(RANGE_ROWS_MAX), cursor, ..Range::default() };
-        let linearizable = Self { stale: false, ..self.clone() };
-        let Entries { rows, cursor, .. } = linearizable.entries(collection, range, None).await?;
-        Ok(Pairs { rows: rows.into_iter().map(|row| (row.key, row.value)).collect(), cursor })
-    }
-
     /// Returns the state of the backups that the nodes take by themselves.
     ///
     /// It covers the nodes that one endpoint reaches, and needs no majority.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::row::{LeaseId, Lifetime};
 
 use crate::attempt::{Attempt, Failed, classify, command};
-use crate::entry::millis;
+use crate::entry::{Entry, millis};
 use crate::error::Error;
 use crate::execute::random_key;
 use crate::handle::Client;
@@ -137,13 +137,6 @@ impl Client {
         Self { lifetime: Lifetime::Lease(lease), ..self.clone() }
     }
 
-    /// Writes a text value that is not empty. Superseded by [`Kv::put`](crate::Kv::put).
-    #[doc(hidden)]
-    pub async fn put(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
-        let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
-        self.store("put", collection, payload).await
-    }
-
     /// Adds `value` to the collection under a key derived from it, so that the collection acts as a
     /// set.
     ///
@@ -197,20 +190,6 @@ impl Client {
         self.store("cas", collection, payload).await
     }
 
-    /// Appends text to the row's value. Superseded by [`Kv::append`](crate::Kv::append).
-    #[doc(hidden)]
-    pub async fn append(&self, collection: &str, key: &str, value: &str) -> Result<Written, Error> {
-        let payload = Payload { key: Some(key), value: Some(value), ..Payload::default() };
-        self.store("append", collection, payload).await
-    }
-
-    /// Adds `by` to the integer in the row. Superseded by [`Kv::increment`](crate::Kv::increment).
-    #[doc(hidden)]
-    pub async fn increment(&self, collection: &str, key: &str, by: i64) -> Result<Written, Error> {
-        let payload = Payload { key: Some(key), by: Some(by), ..Payload::default() };
-        self.store("increment", collection, payload).await
-    }
-
     /// Deletes the row under `key`. Returns the deleted row, or `None` if there was none.
     pub async fn delete(&self, collection: &str, key: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { key: Some(key), ..Payload::default() };
@@ -245,13 +224,6 @@ impl Client {
     pub async fn delete_value(&self, collection: &str, value: &str) -> Result<Option<Row>, Error> {
         let payload = Payload { value: Some(value), ..Payload::default() };
         Ok(self.write("delete", collection, payload).await?.row())
-    }
-
-    /// Reads a row, or fails with `not_text`. Superseded by [`Kv::get`](crate::Kv::get).
-    #[doc(hidden)]
-    pub async fn get(&self, collection: &str, key: &str) -> Result<Option<Row>, Error> {
-        let payload = Payload { key: Some(key), ..Payload::default() };
-        Ok(self.read("get", collection, payload).await?.row())
     }
 
     /// Reads the row under `key`, and reports its shard, its group and the node that responded.
@@ -300,12 +272,10 @@ impl Client {
         Ok(self.read("get", collection, payload).await?.row())
     }
 
-    /// Returns one page of the rows whose keys are in `range`, or fails with `not_text`. Superseded
-    /// by [`Kv::scan`](crate::Kv::scan).
-    #[doc(hidden)]
-    pub async fn range_by_key(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
-        let payload = Payload { key: Some(range.start), ..range.payload() };
-        Ok(self.read("range", collection, payload).await?.page())
+    /// Looks up a value like [`Self::get_value`], with its TTL, lease and revisions.
+    pub async fn value_entry(&self, collection: &str, value: &str) -> Result<Option<Entry>, Error> {
+        let payload = Payload { value: Some(value), ..Payload::default() };
+        Ok(self.read("get", collection, payload).await?.entry())
     }
 
     /// Returns one page of the rows whose values are in `range`, ordered by value and then by key.
@@ -341,7 +311,9 @@ impl Client {
     /// # }
     /// ```
     pub async fn range(&self, collection: &str, range: Range<'_>) -> Result<Page, Error> {
-        let payload = Payload { value: Some(range.start), ..range.payload() };
+        let Range { start, end, prefix, limit, cursor } = range;
+        let payload =
+            Payload { value: Some(start), end, prefix, limit, cursor, ..Payload::default() };
         Ok(self.read("range", collection, payload).await?.page())
     }
 
@@ -416,12 +388,5 @@ impl Client {
         let consistency = self.stale.then_some(STALE);
         let payload = Payload { collection: Some(collection), consistency, ..payload };
         self.call(&Request { action, payload }, true).await
-    }
-}
-
-impl<'r> Range<'r> {
-    fn payload(&self) -> Payload<'r> {
-        let Self { end, prefix, limit, cursor, .. } = *self;
-        Payload { end, prefix, limit, cursor, ..Payload::default() }
     }
 }

@@ -19,8 +19,6 @@
 //! With access control, inspecting the cluster requires the `monitor` permission on `*`, and
 //! changing it requires `admin` on `*`.
 
-#[doc(hidden)]
-pub use api::cluster::Order;
 pub use api::cluster::{
     Action, AdminOp, AdminRequest, AdminResponse, FinishedUpgrade, FullOverview, Group, GroupState,
     Handover, Map, MapGroup, Moves, Node, NodeState, OpenUpgrade, Overview, PlacementChange,
@@ -38,13 +36,6 @@ use crate::handle::Client;
 use crate::manage::{RestRequest, UPGRADE_PENDING};
 
 impl Client {
-    /// Returns the overview without zones and dedicated groups. Superseded by
-    /// [`Self::full_overview`].
-    #[doc(hidden)]
-    pub async fn overview(&self) -> Result<Overview, Error> {
-        Ok(self.full_overview().await?.overview)
-    }
-
     /// Returns the cluster's nodes, groups, settings, pending work, zones and dedicated groups.
     ///
     /// A partitioned node keeps serving an outdated overview. The client therefore queries all
@@ -56,12 +47,6 @@ impl Client {
             return Ok(newest);
         }
         self.manage(RestRequest::new("overview", Method::GET, &["cluster"])).await
-    }
-
-    /// Submits an admin operation, and returns only its plan. Superseded by [`Self::administer`].
-    #[doc(hidden)]
-    pub async fn order(&self, op: &AdminOp, dry_run: bool) -> Result<Plan, Error> {
-        Ok(self.administer(&op.clone().into(), dry_run).await?.plan)
     }
 
     /// Submits an admin operation, and returns the plan for executing it, with any warnings.

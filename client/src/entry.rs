@@ -31,19 +31,6 @@ pub struct Entry {
     pub writes: Option<u64>,
 }
 
-/// One page of rows from `Client::entries`. Superseded by [`Listing`].
-#[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct Entries {
-    /// The rows, in key order.
-    pub rows: Vec<Entry>,
-    /// The position at which the next page starts, or `None` if this is the last page.
-    pub cursor: Option<String>,
-    /// The revision at which the rows were read, if the collection is ordered.
-    pub revision: Option<u64>,
-}
-
 /// One page of a [`Scan`](crate::kv::Scan).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
@@ -56,20 +43,6 @@ pub struct Listing {
     /// The position at which the next page starts, or `None` if this is the last page.
     pub cursor: Option<String>,
     /// The revision at which the rows were read, if the collection is ordered.
-    pub revision: Option<u64>,
-}
-
-/// The options of `Client::list`. The default lists every row with its value.
-/// Superseded by the options of [`Scan`](crate::kv::Scan).
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ListOptions<'o> {
-    /// Reports the keys that contain this after the range's prefix once, as a common prefix.
-    pub delimiter: Option<&'o str>,
-    /// Leaves the values empty.
-    pub keys_only: bool,
-    /// Reads this past revision of an ordered collection.
     pub revision: Option<u64>,
 }
 

@@ -113,6 +113,12 @@ impl Response {
         (!key.is_empty()).then_some(Row { key, value, version: self.version })
     }
 
+    /// Like [`Self::row`], with the row's TTL, lease and revisions.
+    pub(crate) fn entry(self) -> Option<Entry> {
+        let Body { key, value, .. } = self.body;
+        (!key.is_empty()).then(|| Entry { key: key.into(), value: value.into(), ..self.attributes })
+    }
+
     /// Interprets the response as the result of a write.
     pub(crate) fn written(self) -> Result<Written, Error> {
         let value = self.value();

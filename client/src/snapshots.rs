@@ -4,8 +4,6 @@
 //! before it takes the snapshots. A snapshot is complete once the node's [status](crate::status)
 //! shows one with at least the [`Goal::index`] of its group.
 
-#[doc(hidden)]
-pub use api::snapshot::Noted;
 pub use api::snapshot::{Goal, SnapshotRequested};
 use reqwest::{Method, StatusCode};
 

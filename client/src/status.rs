@@ -12,7 +12,6 @@ pub use api::status::{
 
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::attempt::{Failed, Received, parse_error, wrong_status};
@@ -32,13 +31,6 @@ pub struct Seen {
 }
 
 impl Client {
-    /// Returns the status of every endpoint. Superseded by [`Self::diagnose`].
-    #[doc(hidden)]
-    pub async fn statuses(&self) -> Vec<Seen> {
-        let responses = self.shared.broadcast_path(Method::GET, PATH, parse::<Status>).await;
-        responses.map(|(endpoint, status)| Seen { endpoint, status }).collect()
-    }
-
     /// Returns the status of every endpoint, with the node's diagnostics.
     ///
     /// All endpoints are queried concurrently and without retries. Returns one result per
@@ -47,7 +39,7 @@ impl Client {
     ///
     /// The diagnostics are empty if the endpoint returns no status or runs an older release.
     pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
-        let responses = self.shared.broadcast_path(Method::GET, PATH, parse::<Value>).await;
+        let responses = self.shared.broadcast_path(Method::GET, PATH, parse).await;
         let all = responses.map(|(endpoint, body)| match body.and_then(split) {
             Ok((status, diagnostics)) => (Seen { endpoint, status: Ok(status) }, diagnostics),
             Err(error) => (Seen { endpoint, status: Err(error) }, Diagnostics::default()),
@@ -57,7 +49,7 @@ impl Client {
 }
 
 /// Parses the body of a successful response.
-fn parse<T: DeserializeOwned>(response: Received) -> Result<Result<T, Error>, Failed> {
+fn parse(response: Received) -> Result<Result<Value, Error>, Failed> {
     let Received { status, headers, body, .. } = response;
     match status {
         StatusCode::OK => Ok(json(&body)),

@@ -392,7 +392,3 @@ pub fn freshness(overview: &Overview) -> (u64, usize) {
     let changes = overview.version.saturating_add(overview.config);
     (changes, overview.nodes.iter().filter(|node| node.reachable).count())
 }
-
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::AdminOp as Order;

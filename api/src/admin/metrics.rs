@@ -153,19 +153,3 @@ pub struct ScrubMetrics {
     /// When the last pass ended, by this node's clock. `None` before the first.
     pub last_pass_ms: Option<u64>,
 }
-
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::DiskSpace as SpaceFigures;
-#[doc(hidden)]
-pub use self::GroupMetrics as GroupFigures;
-#[doc(hidden)]
-pub use self::LogMetrics as LogFigures;
-#[doc(hidden)]
-pub use self::Metrics as Figures;
-#[doc(hidden)]
-pub use self::RaftMetrics as RaftFigures;
-#[doc(hidden)]
-pub use self::ScrubMetrics as ScrubFigures;
-#[doc(hidden)]
-pub use self::StateMetrics as StateFigures;

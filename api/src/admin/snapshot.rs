@@ -25,10 +25,6 @@ pub struct Goal {
     pub index: u64,
 }
 
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::SnapshotRequested as Noted;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -172,7 +172,3 @@ fn describe_groups(change: &Reshard, made: GroupId) -> (&'static str, Value) {
         _ => INTERNAL,
     }
 }
-
-// The name in release 0.2.0.
-#[doc(hidden)]
-pub use self::describe_auth as of_rights;

@@ -199,14 +199,6 @@ impl CommandResults {
     }
 }
 
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::ApplyError as Rejection;
-#[doc(hidden)]
-pub use self::CommandResult as Answer;
-#[doc(hidden)]
-pub use self::CommandResults as Answers;
-
 #[cfg(test)]
 mod tests {
     use super::*;

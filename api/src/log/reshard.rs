@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{GroupId, MoveId, NodeId, ShardSet};
 
-#[doc(hidden)]
-pub use crate::version::RESHARDING as LEVEL;
-
 /// One change to the data groups, the pins or the moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -331,10 +331,3 @@ pub fn decode<T: Serialize + DeserializeOwned>(encoded: &[u8]) -> Result<T, Malf
     let value = serde_json::from_slice(encoded).ok().filter(|value| encode(value) == encoded);
     value.ok_or(Malformed::UnknownForm { field: "topology" })
 }
-
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use {
-    self::GroupState as Life,
-    crate::version::{LATEST as LEVEL, NODE_CHANGES as NODES_LEVEL},
-};

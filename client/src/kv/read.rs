@@ -9,6 +9,7 @@ use crate::entry::{Count, Entry};
 use crate::error::{Error, absent};
 use crate::keys::Keys;
 use crate::manage::{RestRequest, is_dot_segment};
+use crate::request::Payload;
 
 /// The request of [`Kv::get`].
 #[derive(Clone, Debug)]
@@ -40,7 +41,8 @@ impl Get {
     async fn send(self) -> Result<Option<Entry>, Error> {
         let Self { kv, key, revision } = self;
         if is_dot_segment(kv.collection()) && revision.is_none() {
-            return kv.client.entry(kv.collection(), kv.text(&key)?).await;
+            let payload = Payload { key: Some(kv.text(&key)?), ..Payload::default() };
+            return Ok(kv.client.read("get", kv.collection(), payload).await?.entry());
         }
         let path = ["kv", kv.collection()];
         let query = kv.read_query(revision);

@@ -15,17 +15,17 @@ use crate::cluster::{Cluster, builder, canned_server, unused_address};
 async fn rows_are_written_read_and_removed() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
-    let written = client.put("c", "k", "1").await.unwrap();
+    let written = client.cas("c", "k", "1", Expected::Absent).await.unwrap();
     assert_eq!((&*written.key, written.value.as_deref()), ("k", Some("1")));
     assert!(!written.replay);
-    let row = client.get("c", "k").await.unwrap().unwrap();
-    assert_eq!((row.value.as_deref(), row.version), (Some("1"), Some(written.version)));
-    let appended = client.append("c", "k", "2").await.unwrap();
-    assert_eq!(appended.value.as_deref(), Some("12"));
+    let row = client.kv("c").get("k").await.unwrap().unwrap();
+    assert_eq!((row.value, row.version), ("1".into(), written.version));
+    let appended = client.kv("c").append("k", "2").await.unwrap();
+    assert_eq!(appended.value.unwrap(), "12");
     assert_eq!(client.delete("c", "k").await.unwrap().unwrap().value.as_deref(), Some("12"));
     assert_eq!(client.delete("c", "k").await.unwrap(), None);
-    assert_eq!(client.get("c", "k").await.unwrap(), None);
-    assert_eq!(client.get("unknown", "k").await.unwrap(), None);
+    assert_eq!(client.kv("c").get("k").await.unwrap(), None);
+    assert_eq!(client.kv("unknown").get("k").await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -62,16 +62,15 @@ async fn lists_come_in_pages() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     for (key, value) in [("a", "3"), ("b", "2"), ("c", "1"), ("d", "1")] {
-        client.put("c", key, value).await.unwrap();
+        client.kv("c").put(key, value).await.unwrap();
     }
     let keys =
         |page: &client::Page| page.rows.iter().map(|row| row.key.clone()).collect::<String>();
-    let page =
-        client.range_by_key("c", Range { limit: Some(3), ..Range::default() }).await.unwrap();
-    assert_eq!(keys(&page), "abc");
+    let page = client.range("c", Range { limit: Some(3), ..Range::default() }).await.unwrap();
+    assert_eq!(keys(&page), "cdb");
     let cursor = page.cursor.as_deref();
-    let page = client.range_by_key("c", Range { cursor, ..Range::default() }).await.unwrap();
-    assert_eq!((&*keys(&page), page.cursor), ("d", None));
+    let page = client.range("c", Range { cursor, ..Range::default() }).await.unwrap();
+    assert_eq!((&*keys(&page), page.cursor), ("a", None));
     let page = client.range("c", Range { start: "2", ..Range::default() }).await.unwrap();
     assert_eq!(keys(&page), "ba");
     let page = client.find("c", "1", None, None).await.unwrap();
@@ -93,17 +92,21 @@ async fn collections_come_and_go() {
 async fn reads_are_stale_only_on_request() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
-    client.get("c", "k").await.unwrap();
-    assert_eq!(*cluster.fake.last_consistency.lock(), Some(Consistency::Linearizable));
-    client.stale().get("c", "k").await.unwrap();
-    assert_eq!(*cluster.fake.last_consistency.lock(), Some(Consistency::Stale));
-    client.stale().put("c", "k", "v").await.unwrap();
+    for (client, expected) in
+        [(client.clone(), Consistency::Linearizable), (client.stale(), Consistency::Stale)]
+    {
+        client.get_value("c", "v").await.unwrap();
+        assert_eq!(cluster.fake.last_consistency.lock().take(), Some(expected));
+        client.kv("c").get("k").await.unwrap();
+        assert_eq!(cluster.fake.last_consistency.lock().take(), Some(expected));
+    }
+    client.stale().kv("c").put("k", "v").await.unwrap();
 }
 
 #[tokio::test]
 async fn an_invalid_request_is_rejected_without_reaching_the_service() {
     let cluster = Cluster::start(2).await;
-    let error = cluster.client().put("c", "k", "").await.unwrap_err();
+    let error = cluster.client().cas("c", "k", "", Expected::Absent).await.unwrap_err();
     let Error::Rejected { status: 400, message, .. } = &error else { panic!("{error}") };
     assert!(message.contains("payload.value"), "{message}");
     assert_eq!(cluster.fake.calls(), 0);
@@ -136,12 +139,12 @@ async fn only_the_given_certificates_are_trusted() {
         let endpoint = format!("https://localhost:{port}");
         Client::builder().endpoints([endpoint]).ca_pem(pem).build().unwrap()
     };
-    client(&cert.pem()).put("c", "k", "v").await.unwrap();
+    client(&cert.pem()).kv("c").put("k", "v").await.unwrap();
     let other = Leaf::localhost().self_signed().cert.pem();
     let policy = client::retry::Policy { attempts_max: 1, ..client::retry::Policy::default() };
     let endpoint = format!("https://localhost:{port}");
     let stranger = Client::builder().endpoints([endpoint]).ca_pem(other).retries(policy);
-    let error = stranger.build().unwrap().put("c", "k", "v").await.unwrap_err();
+    let error = stranger.build().unwrap().kv("c").put("k", "v").await.unwrap_err();
     assert!(matches!(error, Error::NotApplied { .. }), "{error}");
 }
 
@@ -150,11 +153,11 @@ async fn every_endpoint_has_a_status_or_an_error() {
     let cluster = Cluster::start(2).await;
     let silent = unused_address().await;
     let addresses = [cluster.addresses[0], silent, cluster.addresses[1]];
-    let seen = builder(&addresses).build().unwrap().statuses().await;
-    let endpoints: Vec<_> = seen.iter().map(|seen| seen.endpoint.clone()).collect();
+    let seen = builder(&addresses).build().unwrap().diagnose().await;
+    let endpoints: Vec<_> = seen.iter().map(|(seen, _)| seen.endpoint.clone()).collect();
     assert_eq!(endpoints, addresses.map(|address| format!("http://{address}")));
-    assert!(seen[0].status.is_ok() && seen[2].status.is_ok());
-    let error = seen[1].status.clone().unwrap_err();
+    assert!(seen[0].0.status.is_ok() && seen[2].0.status.is_ok());
+    let error = seen[1].0.status.clone().unwrap_err();
     assert!(matches!(&error, Error::NotApplied { code, .. } if code == "unreachable"), "{error}");
     assert_eq!(cluster.fake.calls(), 0);
 }
@@ -164,7 +167,7 @@ async fn a_status_that_is_none_is_an_error() {
     let page = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\nok";
     let missing = "HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
     let addresses = [canned_server(page).await, canned_server(missing).await];
-    let seen = builder(&addresses).build().unwrap().statuses().await;
-    assert!(matches!(seen[0].status, Err(Error::Garbled { .. })), "{seen:?}");
-    assert!(matches!(seen[1].status, Err(Error::NotApplied { .. })), "{seen:?}");
+    let seen = builder(&addresses).build().unwrap().diagnose().await;
+    assert!(matches!(seen[0].0.status, Err(Error::Garbled { .. })), "{seen:?}");
+    assert!(matches!(seen[1].0.status, Err(Error::NotApplied { .. })), "{seen:?}");
 }

@@ -24,15 +24,15 @@ async fn an_admin_op_skips_nodes_that_are_dead_old_or_not_ready() {
         .build()
         .unwrap();
     let op = AdminOp::Drain("n1".into());
-    assert_eq!(client.order(&op, false).await.unwrap().node_id, Some(1));
+    assert_eq!(client.administer(&op.clone().into(), false).await.unwrap().plan.node_id, Some(1));
     assert_eq!(*cluster.fake.admin_ops.lock(), [(op, false)]);
 }
 
 #[tokio::test]
 async fn if_only_old_nodes_respond_the_error_names_them() {
     let client = builder(&[canned_server(OLD).await, unused_address().await]).build().unwrap();
-    let removed = client.order(&AdminOp::Remove("n1".into()), false).await;
-    for error in [removed.unwrap_err(), client.overview().await.unwrap_err()] {
+    let removed = client.administer(&AdminOp::Remove("n1".into()).into(), false).await;
+    for error in [removed.unwrap_err(), client.full_overview().await.unwrap_err()] {
         let Error::Rejected { code, message, .. } = error else { panic!("{error}") };
         assert!(code == "upgrade_pending" && message.contains("runs on n7"), "{message}");
     }
@@ -43,7 +43,7 @@ async fn a_name_is_never_read_as_part_of_the_url() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Drained);
     for name in ["n1?", "n1#", "x/../n1", "..", ""] {
-        let result = cluster.client().order(&AdminOp::Remove(name.into()), true).await;
+        let result = cluster.client().administer(&AdminOp::Remove(name.into()).into(), true).await;
         assert!(matches!(result, Err(Error::Rejected { .. })), "{name}: {result:?}");
     }
 }
@@ -57,7 +57,8 @@ async fn the_newest_overview_counts() {
     let client =
         builder(&[behind.addresses[0], ahead.addresses[0], behind.addresses[1]]).build().unwrap();
     // On a busy machine, a response may arrive too late to be included.
-    let versions = [client.overview().await, client.overview().await].map(|it| it.unwrap().version);
+    let versions = [client.full_overview().await, client.full_overview().await]
+        .map(|full| full.unwrap().overview.version);
     assert!(versions.contains(&2), "{versions:?}");
 }
 
@@ -82,7 +83,7 @@ async fn admin_ops_on_groups_and_shards_arrive_unchanged() {
         AdminOp::BalanceLeaders,
     ] {
         for dry_run in [false, true] {
-            client.order(&op, dry_run).await.unwrap();
+            client.administer(&op.clone().into(), dry_run).await.unwrap();
             assert_eq!(cluster.fake.admin_ops.lock().pop(), Some((op.clone(), dry_run)));
         }
     }
@@ -107,7 +108,7 @@ async fn a_group_that_may_have_been_added_stays_unknown_when_the_retry_is_reject
     let rejected = RequestError::ChangeRefused("too few nodes respond".into());
     cluster.fake.plan([Fault::RunThenFail(lost.into()), Fault::Fail(rejected)]);
     let client = cluster.client().with_idempotency_key("k");
-    let added = client.order(&AdminOp::AddGroup { replicas: None }, false).await;
+    let added = client.administer(&AdminOp::AddGroup { replicas: None }.into(), false).await;
     assert!(matches!(added, Err(Error::Unknown { .. })), "{added:?}");
     let id = OutsideId::Client(RequestId::from_idempotency_key(b"k"));
     assert_eq!(cluster.fake.last_call.lock().clone().unwrap().request_id, Some(id));
@@ -119,7 +120,7 @@ async fn a_moving_shard_is_retried_and_a_cluster_without_groups_is_not() {
     let faults =
         [RequestError::ShardMoving { shard: ShardId(7) }, RequestError::NoGroups].map(Fault::Fail);
     cluster.fake.plan(faults.iter().chain(&faults).cloned());
-    let called = cluster.client().put("c", "k", "v").await.unwrap_err();
+    let called = cluster.client().kv("c").put("k", "v").await.unwrap_err();
     let streamed = cluster.builder().stream().unwrap().put("c", "k", "v").await.unwrap_err();
     for error in [called, streamed] {
         assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_groups"), "{error}");

@@ -106,9 +106,9 @@ async fn a_write_fails_if_the_node_ignores_its_ttl() {
         reply(200, &format!("rdb-version: 1\r\n{echo}"), r#"{"key":"k","value":"v"}"#)
     })
     .await;
-    client.with_ttl(TTL).put("c", "k", "v").await.unwrap();
+    client.with_ttl(TTL).kv("c").put("k", "v").await.unwrap();
     for client in [client.with_ttl(TTL), client.with_lease("ff".parse().unwrap())] {
-        let error = client.increment("c", "k", 1).await.unwrap_err();
+        let error = client.kv("c").increment("k", 1).await.unwrap_err();
         assert!(matches!(error, Error::Unknown { code, .. } if code == "lifetime_ignored"));
     }
 }

@@ -56,7 +56,7 @@ async fn every_endpoint_reports_the_snapshots_that_it_will_take() {
 async fn locate_reports_the_shard_and_group_of_a_row() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
-    let version = client.put("c", "k", "v").await.unwrap().version;
+    let version = client.kv("c").put("k", "v").await.unwrap().version;
     let located = client.locate("c", "k").await.unwrap();
     assert_eq!(located.row.unwrap().version, Some(version));
     assert_eq!(located.shard, Some(api::shard::for_key("c", b"k").0));
@@ -99,7 +99,7 @@ async fn every_attempt_is_traced() {
         })
         .build()
         .unwrap();
-    client.put("c", "k", "v").await.unwrap();
+    client.kv("c").put("k", "v").await.unwrap();
     let attempt = format!("put http://{}", cluster.addresses[0]);
     assert_eq!(*steps.lock(), [&attempt, "no_leader true", &attempt]);
 }

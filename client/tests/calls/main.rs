@@ -6,9 +6,6 @@
     reason = "a test that panics has failed, which is what it is for"
 )]
 
-#[macro_use]
-mod shapes;
-
 mod actions;
 mod admin;
 mod certificates;
@@ -20,10 +17,6 @@ mod endpoints;
 mod kv;
 mod names;
 mod networks;
-mod release_0_2;
-mod release_0_3;
-mod release_0_4;
-mod release_0_5;
 mod retries;
 mod status;
 mod streams;

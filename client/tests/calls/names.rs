@@ -1,7 +1,7 @@
 //! Tests that names reach the node unchanged when they are part of a URL.
 
-use client::Error;
 use client::cluster::AdminOp;
+use client::{Error, Keys};
 
 use crate::cluster::Cluster;
 
@@ -17,8 +17,9 @@ async fn every_collection_name_and_start_key_reads_its_own_rows() {
     }
     let client = cluster.client();
     for name in names {
-        let page = client.pairs(&name, &name, None).await.unwrap();
-        assert_eq!(page.rows, [(name.into(), "".into())]);
+        let page = client.kv(&name).scan(Keys::starting_at(&name)).page().await.unwrap();
+        let rows = Vec::from_iter(page.rows.into_iter().map(|row| (row.key, row.value)));
+        assert_eq!(rows, [(name.into(), "".into())]);
     }
 }
 
@@ -26,8 +27,11 @@ async fn every_collection_name_and_start_key_reads_its_own_rows() {
 async fn a_name_with_a_line_end_does_not_address_another_node() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(api::cluster::NodeState::Draining);
-    let error =
-        cluster.client().order(&AdminOp::Remove("n1\r".to_owned()), false).await.unwrap_err();
+    let error = cluster
+        .client()
+        .administer(&AdminOp::Remove("n1\r".to_owned()).into(), false)
+        .await
+        .unwrap_err();
     assert!(matches!(&error, Error::Rejected { code, .. } if code == "no_such_node"), "{error}");
     assert!(cluster.fake.admin_ops.lock().is_empty());
 }
@@ -39,7 +43,7 @@ async fn a_dot_segment_does_not_address_another_route() {
         for error in [
             client.role(name).await.unwrap_err(),
             client.delete_certificate(name).await.unwrap_err(),
-            client.order(&AdminOp::Drain(name.to_owned()), false).await.unwrap_err(),
+            client.administer(&AdminOp::Drain(name.to_owned()).into(), false).await.unwrap_err(),
         ] {
             assert!(error.to_string().contains("is not a valid name"), "{error}");
         }

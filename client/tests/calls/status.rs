@@ -18,7 +18,7 @@ async fn diagnostics_come_with_the_status_and_are_empty_without_one() {
 
     let [reachable, unreachable] = client.diagnose().await.try_into().unwrap();
     assert_eq!(reachable.0.status.as_ref().unwrap().node, "n1");
-    assert_eq!(reachable, (client.statuses().await.remove(0), expected));
+    assert_eq!(reachable.1, expected);
     assert!(unreachable.0.status.is_err());
     assert_eq!(unreachable.1, Diagnostics::default());
 }

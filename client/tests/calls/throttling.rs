@@ -33,7 +33,7 @@ async fn a_retry_waits_as_long_as_retry_after_says() {
     let client = builder(&[canned_server(response).await]).timeout(Duration::from_secs(60));
     let client = client.retries(policy).build().unwrap();
     let started = Instant::now();
-    assert!(client.get("c", "k").await.unwrap_err().is_throttled());
+    assert!(client.kv("c").get("k").await.unwrap_err().is_throttled());
     assert!(started.elapsed() >= Duration::from_secs(2), "{:?}", started.elapsed());
 }
 
@@ -42,8 +42,8 @@ async fn a_waiting_client_needs_no_retries_to_pass_a_rate_limit() {
     let cluster = Cluster::start(1).await;
     let policy = Policy { attempts_max: 1, ..Policy::default() };
     let client = limited(&cluster).retries(policy).build().unwrap().wait_when_throttled();
-    client.put("c", "k", &"v".repeat(2_500)).await.unwrap();
-    assert!(client.get("c", "k").await.unwrap().is_some());
+    client.kv("c").put("k", "v".repeat(2_500)).await.unwrap();
+    assert!(client.kv("c").get("k").await.unwrap().is_some());
 }
 
 #[tokio::test]

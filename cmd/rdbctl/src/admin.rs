@@ -196,8 +196,8 @@ async fn until_unlisted(connection: &Connection, op: &AdminOp) {
 /// Whether the operation removes the only node that responds. That node exits when it is removed.
 async fn removes_only_endpoint(connection: &Connection, op: &AdminOp) -> bool {
     let AdminOp::Remove(name) = op else { return false };
-    let seen = connection.client.statuses().await;
-    let names = seen.iter().filter_map(|seen| Some(&seen.status.as_ref().ok()?.node));
+    let seen = connection.client.diagnose().await;
+    let names = seen.iter().filter_map(|(seen, _)| Some(&seen.status.as_ref().ok()?.node));
     names.collect::<BTreeSet<_>>() == BTreeSet::from([name])
 }
 
@@ -286,7 +286,7 @@ async fn exited(connection: &Connection) {
         Err(Error::NotApplied { code, .. }) => code == "unreachable",
         _ => false,
     };
-    while !connection.client.statuses().await.iter().all(is_closed) {
+    while !connection.client.diagnose().await.iter().all(|(seen, _)| is_closed(seen)) {
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -99,7 +99,7 @@ impl<'t> BulkLoad<'t> {
     /// Drops the collection, unless the failure shows that it no longer holds this load.
     pub(crate) async fn abandon(&self, failure: CommandError) -> CommandError {
         // Only a load answers a read with `loading`. A cluster that cannot answer keeps the load.
-        let read = self.client.entry(self.name, "-").await;
+        let read = self.client.kv(self.name).get("-").await;
         let is_loading = read.as_ref().is_err_and(|error| error.code() == Some("loading"));
         if is_loading && self.client.drop_collection(self.name).await.is_ok() {
             return with_state(failure, &format!("the unfinished {} was removed", self.noun));

@@ -143,12 +143,6 @@ impl<const N: usize> Default for Tally<N> {
     }
 }
 
-// The names in release 0.2.0.
-#[doc(hidden)]
-pub use self::DurationHistogram as Durations;
-#[doc(hidden)]
-pub use self::SizeHistogram as Sizes;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -222,16 +222,16 @@ async fn call(
     for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let (key, token) = (format!("key-{}", number % CALLERS_KEYS), Token { writer, number });
         write_log.attempt(&key, token);
-        match library.append(collection, &key, &token.text()).await {
+        match library.kv(collection).append(&key, token.text()).await {
             // The library reports neither the group nor the number of attempts.
             Ok(_) => write_log.acknowledged(&key, token, 0, 1),
             Err(error) => write_log.broken(format!("an append to {key} failed: {error}")),
         }
         let must_show = write_log.must_show(&key);
-        match library.get(collection, &key).await {
+        match library.kv(collection).get(&key).await {
             Ok(row) => {
-                let value = row.and_then(|row| row.value).unwrap_or_default();
-                write_log.read(&key, &value, &must_show, "the library");
+                let value = row.map(|row| row.value).unwrap_or_default();
+                write_log.read(&key, &String::from_utf8_lossy(&value), &must_show, "the library");
             }
             Err(error) => write_log.broken(format!("a get of {key} failed: {error}")),
         }

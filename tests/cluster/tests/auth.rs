@@ -163,7 +163,7 @@ async fn no_api_revokes_a_lease_with_a_row_that_the_role_may_not_write() {
     assert_eq!(granted.unwrap().status, 200);
     let leased = operator.with_lease(client::LeaseId::new(7).unwrap());
     for key in ["a/row", "b/row"] {
-        leased.put("etcd", key, "1").await.unwrap();
+        leased.kv("etcd").put(key, "1").await.unwrap();
     }
 
     let revoke = async || app.request("DELETE", "/v1/leases/etcd/7", "").await.unwrap().status;
@@ -175,9 +175,9 @@ async fn no_api_revokes_a_lease_with_a_row_that_the_role_may_not_write() {
     assert_eq!(grpc.unwrap().header("grpc-status"), "7");
     assert_eq!(operator.leases("etcd").await.unwrap()[0].rows, 2);
 
-    operator.put("etcd", "b/row", "unbound").await.unwrap();
+    operator.kv("etcd").put("b/row", "unbound").await.unwrap();
     assert_eq!(revoke().await, 204);
-    assert_eq!(operator.get("etcd", "a/row").await, Ok(None));
+    assert_eq!(operator.kv("etcd").get("a/row").await, Ok(None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,7 +192,7 @@ async fn a_retried_lock_request_that_leaves_the_queue_keeps_the_other_rows_of_it
         cluster.shell(&format!("{curl} '{url}&wait={wait}'")).json::<serde_json::Value>()
     };
     let lease = serde_json::from_value(contend(true)["lease"].take()).unwrap();
-    client.with_lease(lease).put("c", "row", "1").await.unwrap();
+    client.with_lease(lease).kv("c").put("row", "1").await.unwrap();
     assert_eq!(contend(false)["code"], "locked");
     assert_eq!(client.lease_details("c", lease).await.unwrap().keys, ["row"]);
 }

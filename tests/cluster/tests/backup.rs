@@ -53,13 +53,13 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let write = async |(writer, count): (usize, &Cell<usize>)| {
         while !is_over.get() {
             let key = format!("{writer}-{:07}", count.get());
-            library.put("chains", &key, &key).await.unwrap();
+            library.kv("chains").put(&key, &key).await.unwrap();
             count.update(|it| it + 1);
         }
     };
     let churn = async {
         while !is_over.get() {
-            library.put("doomed", "k", "v").await.unwrap();
+            library.kv("doomed").put("k", "v").await.unwrap();
             library.drop_collection("doomed").await.unwrap();
         }
     };
@@ -242,7 +242,7 @@ async fn killed_restore_serves_nothing_and_can_resume() {
     cluster.node(0).terminate();
     cluster.shell("rdbctl put big 1 later").ok();
     cluster.shell(RESTORE).fails(22, "");
-    assert_eq!(cluster.library().get("big", "1").await.unwrap().unwrap().value.unwrap(), "later");
+    assert_eq!(cluster.library().kv("big").get("1").await.unwrap().unwrap().value, "later");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@ const REFUSED: Option<i32> = Some(22);
 
 async fn start() -> Cluster {
     let cluster = Cluster::start_with(Options::default().nodes(3).groups(1).replicas(3)).await;
-    cluster.library().put("rows", "k", "before the image").await.unwrap();
+    cluster.library().kv("rows").put("k", "before the image").await.unwrap();
     cluster.wait_caught_up(WAIT_MAX).await;
 
     // The cluster serves before its followers have met each other, which can take another second.
@@ -76,7 +76,7 @@ async fn a_clone_exits_and_stays_rejected_when_its_original_is_down() {
     let original = cluster.node(2);
     let clone = clone_of(&cluster, original);
     set_seeds(&clone, [cluster.node(0), cluster.node(1), &clone]);
-    cluster.library().put("rows", "k", "after the image").await.unwrap();
+    cluster.library().kv("rows").put("k", "after the image").await.unwrap();
 
     let ended = clone.run_to_end(&[], WAIT_MAX).await;
     assert!(ended.code == REFUSED && ended.output.contains("which is running"), "{ended:?}");

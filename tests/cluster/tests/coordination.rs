@@ -27,7 +27,7 @@ async fn one_node() -> (Cluster, Client) {
 }
 
 async fn wait_gone(client: &Client, collection: &str, key: &str) {
-    until("the row's deletion", WAIT_MAX, async || match client.get(collection, key).await {
+    until("the row's deletion", WAIT_MAX, async || match client.kv(collection).get(key).await {
         Ok(None) => Ok(()),
         other => Err(format!("{other:?}")),
     })

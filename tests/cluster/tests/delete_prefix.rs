@@ -17,7 +17,9 @@ async fn a_role_with_one_prefix_deletes_exactly_its_long_binary_keys_in_both_lay
     for layout in [Layout::Hashed, Layout::Ordered] {
         let name = layout.name();
         operator.create_collection_with(name, layout, None).await.unwrap();
-        try_join_all(keys.iter().map(|key| operator.put_bytes(name, key, b"v"))).await.unwrap();
+        try_join_all(keys.iter().map(|key| operator.kv(name).put(key, "v").into_future()))
+            .await
+            .unwrap();
         grant(&operator, name, name, "p/", &["read", "write"]).await;
         let narrow = operator.create_token(name, None, None).await.unwrap().token;
         let delete = |token: &str, words: &str| {
@@ -37,7 +39,7 @@ async fn the_printed_revisions_undo_a_delete_of_several_steps() {
     let client = cluster.library();
     client.create_collection_with("jobs", Layout::Ordered, None).await.unwrap();
     let keys = Vec::from_iter((0..100).map(|n| format!("p/{n}")));
-    try_join_all(keys.iter().map(|key| client.put_bytes("jobs", key.as_bytes(), b"v")))
+    try_join_all(keys.iter().map(|key| client.kv("jobs").put(key, "v").into_future()))
         .await
         .unwrap();
 

@@ -207,7 +207,7 @@ async fn relay(
     let requests = async {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length @ 1..) = from_client.read(&mut buffer).await {
-            if library.entry("etcd", "a").await.is_err_and(|it| it.code() == Some("loading")) {
+            if library.kv("etcd").get("a").await.is_err_and(|it| it.code() == Some("loading")) {
                 action().await;
             }
             let _closed = to_etcd.write_all(&buffer[..length]).await;

@@ -103,7 +103,7 @@ impl Fixture {
     /// Stores a row that [`Mode::SmallOnly`] keeps from being copied, and returns its value.
     async fn put_large_row(&self) -> String {
         let value = hex::encode(Vec::from_iter((0..8 * LARGE_BYTES).map(|_| rand::random::<u8>())));
-        self.cluster.library().put("rows", "k", &value).await.unwrap();
+        self.cluster.library().kv("rows").put("k", &value).await.unwrap();
         value
     }
 }

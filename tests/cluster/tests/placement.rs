@@ -57,7 +57,7 @@ async fn write_to_every_shard(cluster: &Cluster) {
     }
     let client = &cluster.library();
     let put = |key: String| async move {
-        client.put("shards", &key, "value").await.unwrap();
+        client.kv("shards").put(&key, "value").await.unwrap();
     };
     stream::iter(keys.into_values()).for_each_concurrent(32, put).await;
 }

@@ -115,7 +115,7 @@ async fn a_tenant_can_neither_lift_its_quota_nor_exceed_it_with_history() {
         assert!(output.err.contains("everything (*)"), "{words}: {}", output.err);
     }
     for _ in 0..16 {
-        operator.put_bytes("c", b"key", &vec![0; 1 << 20]).await.unwrap();
+        operator.kv("c").put(b"key", vec![0; 1 << 20]).await.unwrap();
     }
     until("a history within the quota", WAIT_MAX, async || {
         let found = operator.collection("c").await.unwrap();

@@ -206,7 +206,7 @@ async fn a_node_serves_while_its_log_is_not_read_and_then_counts_the_dropped_lin
 
     let library = cluster.library();
     for number in 0..500 {
-        library.put("rows", "k", &number.to_string()).await.unwrap();
+        library.kv("rows").put("k", number.to_string()).await.unwrap();
     }
 
     let mut lines = BufReader::new(&node.reader).lines().map(Result::unwrap);

@@ -18,7 +18,7 @@ fn assert_escaped(line: &str, shown: &str) {
 async fn control_characters_are_escaped_except_in_a_value_that_is_piped() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     let admin = cluster.operator().enable_auth(false, None).await.unwrap().token;
-    cluster.library().put(TEXT, TEXT, TEXT).await.unwrap();
+    cluster.library().kv(TEXT).put(TEXT, TEXT).await.unwrap();
     let run =
         |line: &str| cluster.shell(&format!("export RDBCTL_TOKEN={admin} T='{TEXT}'; {line}"));
     let inspect = "rdb inspect cluster/rdb_replica_0";

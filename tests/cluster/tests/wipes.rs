@@ -105,7 +105,7 @@ async fn a_wiped_node_never_votes() {
     }
     cluster.node(3).start_ready(READY_MAX).await;
     assert_ne!(wiped.wait_id(READY_MAX).await, wiped.node_id);
-    cluster.library().put("votes", "k", "again").await.unwrap();
+    cluster.library().kv("votes").put("k", "again").await.unwrap();
 }
 
 /// The nodes first use their own seeds, then seeds that name only each other.

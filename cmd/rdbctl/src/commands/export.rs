@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use api::limits::RANGE_ROWS_MAX;
 use clap::Args;
 use cli::progress::Progress;
-use client::{Client, Entries, Error, Range};
+use client::{Client, Error, Keys, Listing};
 use records::{ExportRow, Format, Record};
 use serde_json::json;
 
@@ -161,11 +161,12 @@ impl ExportRun<'_> {
     ) -> Result<ControlFlow<()>, CommandError> {
         let start =
             after.and_then(|key| key.utf8_chunks().next()).map_or("", |chunk| chunk.valid());
+        let keys = if start.is_empty() { Keys::all() } else { Keys::starting_at(start) };
         let mut next = Some(None::<String>);
         while let Some(cursor) = next {
             let cursor = cursor.as_deref();
-            let range = Range { start, limit: Some(RANGE_ROWS_MAX), cursor, ..Range::default() };
-            let Entries { rows, cursor, .. } = match self.client.entries(name, range, None).await {
+            let scan = self.client.kv(name).scan(keys.clone()).page_size(RANGE_ROWS_MAX);
+            let Listing { rows, cursor, .. } = match scan.cursor(cursor).page().await {
                 Ok(page) => page,
                 Err(error) => return self.read_failure(name, cursor.is_none(), error),
             };

@@ -216,8 +216,9 @@ impl AdminCommand for RemoveGroupArgs {
 
     /// A group may still exist although it has no shards to move, so this queries the cluster.
     async fn outcome_now(&self, client: &Client, plan: &Plan) -> Outcome {
-        let is_gone = |overview: Overview| overview.has_done(self.request().op(), plan);
-        Outcome { is_done: !plan.dry_run && client.overview().await.is_ok_and(is_gone), note: None }
+        let is_gone = |full: FullOverview| full.overview.has_done(self.request().op(), plan);
+        let is_done = !plan.dry_run && client.full_overview().await.is_ok_and(is_gone);
+        Outcome { is_done, note: None }
     }
 }
 

@@ -51,8 +51,9 @@ pub(super) async fn run(
     let key = escape.key(key)?;
     let client = &connection.client;
 
-    let (located, seen) = tokio::join!(Lookup::locate(client, collection, &key), client.statuses());
+    let (located, seen) = tokio::join!(Lookup::locate(client, collection, &key), client.diagnose());
     let located = located.map_err(read_error)?;
+    let seen = Vec::from_iter(seen.into_iter().map(|(seen, _)| seen));
     let report = report::from_statuses(&seen);
     let group = report.groups.iter().find(|group| Some(group.gid) == located.group);
 

@@ -57,7 +57,8 @@ pub(super) async fn run(
 
     let mut round = Round::new(&requests);
     let mut progress = output::progress(connection.verbosity);
-    while let Ok(seen) = timeout_at(deadline, connection.client.statuses()).await {
+    while let Ok(responses) = timeout_at(deadline, connection.client.diagnose()).await {
+        let seen = Vec::from_iter(responses.into_iter().map(|(seen, _)| seen));
         round.observe(&seen);
         if round.is_over() {
             break;

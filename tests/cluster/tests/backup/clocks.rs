@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::cluster::AdminOp;
-use client::Range;
+use client::Keys;
 use tests::{Cluster, Options, tools};
 
 use super::WAIT_MAX;
@@ -18,7 +18,7 @@ const EARLY_MAX: Duration = Duration::from_secs(3);
 /// Puts one of the two groups of a single node ahead, and then writes rows with a TTL to both.
 /// Returns when it began to write them.
 pub(crate) async fn write_after_a_wrong_clock(cluster: &mut Cluster) -> Instant {
-    cluster.library().put("other", "k", "v").await.unwrap();
+    cluster.library().kv("other").put("k", "v").await.unwrap();
     let library = tools::faketime("libfaketimeMT.so.1")
         .expect("libfaketime is missing; run `cargo xtask setup`");
     let preload = format!("LD_PRELOAD={library}");
@@ -28,19 +28,19 @@ pub(crate) async fn write_after_a_wrong_clock(cluster: &mut Cluster) -> Instant 
         cluster.node(0).terminate();
         cluster.nodes[0].command = command;
         cluster.node(0).start_ready(WAIT_MAX).await;
-        cluster.library().put("other", "k", "v").await.unwrap();
+        cluster.library().kv("other").put("k", "v").await.unwrap();
     }
     let started = Instant::now();
     let client = cluster.library().with_ttl(TTL);
     for n in 0..ROWS {
-        client.put("sessions", &format!("k{n}"), "v").await.unwrap();
+        client.kv("sessions").put(format!("k{n}"), "v").await.unwrap();
     }
     started
 }
 
 /// Asserts that all rows exist, and expire neither early nor later than a whole TTL from now.
 pub(crate) async fn assert_ttls_kept(cluster: &Cluster, written: Instant) {
-    let rows = cluster.library().entries("sessions", Range::default(), None).await.unwrap().rows;
+    let rows = cluster.library().kv("sessions").scan(Keys::all()).page().await.unwrap().rows;
     assert_eq!(rows.len(), ROWS);
     let expected = TTL.saturating_sub(written.elapsed() + EARLY_MAX)..=TTL;
     for row in rows {
@@ -71,7 +71,7 @@ async fn ttls_survive_and_versions_rise_through_any_sequence_of_restores() {
     for file in [&first, &second, &recovered, &first] {
         let cluster = restore(file).await;
         assert_ttls_kept(&cluster, written).await;
-        let version = cluster.library().put("other", "k", "v").await.unwrap().version;
+        let version = cluster.library().kv("other").put("k", "v").await.unwrap().version;
         assert!(highest < version && version < 1 << 53, "{version} follows {highest}");
         highest = version;
         if !second.exists() {

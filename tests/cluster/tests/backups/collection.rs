@@ -35,7 +35,9 @@ async fn fill(client: &Client, layout: Layout) {
     let history = History::kept().max_bytes(7_000_000);
     client.create_collection_with(name, layout, Some(history)).await.unwrap();
     let keys = Vec::from_iter((156..=255_u8).map(|byte| [byte; KEY_BYTES_MAX]));
-    try_join_all(keys.iter().map(|key| client.put_bytes(name, key, &key[..2]))).await.unwrap();
+    try_join_all(keys.iter().map(|key| client.kv(name).put(key, &key[..2]).into_future()))
+        .await
+        .unwrap();
     client.kv(name).put("ttl", "").ttl(HOUR).await.unwrap();
 }
 

@@ -159,7 +159,7 @@ async fn a_delete_in_steps_is_undone(cluster: &Cluster) {
 
     client.compact("rows", last).await.unwrap();
     cluster.shell(&format!("rdbctl {undo}")).fails(6, "collections restore");
-    client.put("hashed", "k", "v").await.unwrap();
+    client.kv("hashed").put("k", "v").await.unwrap();
     for command in ["history", "undo --revision 1"] {
         cluster.shell(&format!("rdbctl {command} hashed")).fails(6, "collections restore");
         cluster.shell(&format!("rdbctl {command} absent")).fails(3, "collections restore");
@@ -183,7 +183,7 @@ async fn puts_are_undone_and_so_is_an_undo(cluster: &Cluster) {
     cluster.shell(&format!("rdbctl {}", undo(4))).fails(2, "does not exist");
 
     for _ in 0..5 {
-        client.put("puts", "other", "v").await.unwrap();
+        client.kv("puts").put("other", "v").await.unwrap();
     }
     let history =
         |flags: &str| cluster.shell(&format!("rdbctl history puts -o plain {flags}")).ok();
@@ -210,7 +210,7 @@ async fn a_move_is_undone_whole_or_on_request(cluster: &Cluster) {
     assert_eq!(revision(&client, "moves").await, first + 1);
 
     let second = client.txn("moves", &mistake).await.unwrap().revision;
-    client.put("moves", "old/7", "later").await.unwrap();
+    client.kv("moves").put("old/7", "later").await.unwrap();
     assert_eq!(undo(second, "", 6).await, json!({"changed_since": 1, "held_back": 999}));
     assert_eq!(revision(&client, "moves").await, second + 1);
     let partial = json!({"changed_since": 1, "restored": 499, "deleted": 500});

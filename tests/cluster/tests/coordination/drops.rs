@@ -15,7 +15,7 @@ async fn a_retry_is_replayed_and_a_list_fails() {
         for key in ["a", "b", "c", "d", "e", "f", "leased"] {
             let keyed = client.with_idempotency_key(key);
             let keyed = if key == "leased" { keyed.with_lease(lease.id()) } else { keyed };
-            assert_eq!(keyed.put("c", key, "v").await.unwrap().replay, is_retry, "{key}");
+            assert_eq!(keyed.kv("c").put(key, "v").await.unwrap().replay, is_retry, "{key}");
         }
     };
     put_all(false).await;

@@ -1,6 +1,6 @@
 //! Tests lists with a delimiter, and lists of locks, on nodes with and without a replica.
 
-use client::{Client, ListOptions, Range};
+use client::{Client, Keys};
 use serde_json::json;
 use tests::{Cluster, Options};
 
@@ -8,13 +8,10 @@ use super::LONG;
 
 /// Reads all pages of the list below `prefix`, and returns its keys and common prefixes, sorted.
 async fn names(client: &Client, collection: &str, prefix: &str, limit: usize) -> String {
-    let mut options = ListOptions::default();
-    (options.delimiter, options.keys_only) = (Some("/"), true);
     let (mut names, mut cursor) = (Vec::new(), None);
     loop {
-        let (prefix, limit) = (Some(prefix), Some(limit));
-        let range = Range { prefix, limit, cursor: cursor.as_deref(), ..Range::default() };
-        let page = client.list(collection, range, options).await.unwrap();
+        let scan = client.kv(collection).scan(Keys::prefix(prefix)).delimiter("/").keys_only();
+        let page = scan.page_size(limit).cursor(cursor.as_deref()).page().await.unwrap();
         assert!(page.rows.iter().all(|row| row.value.is_empty()));
         names.extend(page.rows.into_iter().map(|row| row.key).chain(page.prefixes));
         cursor = page.cursor;
@@ -33,7 +30,7 @@ async fn common_prefixes_and_locks_are_listed_once_whichever_node_holds_their_ro
     for collection in ["hashed", "ordered"] {
         let spread = (0..12).map(|number| format!("b/{}/{number}", number % 2));
         for key in spread.chain(["a", "b", "b/", "b/x", "b0", "jobs/x/y"].map(str::to_owned)) {
-            client.put(collection, &key, "v").await.unwrap();
+            client.kv(collection).put(&key, "v").await.unwrap();
         }
         for limit in [1, 2, 100] {
             assert_eq!(names(&client, collection, "", limit).await, "a b b/ b0 jobs/");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::watch::{Cause, Options};
-use client::{Client, Range};
+use client::{Client, Keys};
 use futures::TryStreamExt;
 use serde_json::Value;
 use tests::Cluster;
@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use super::{LONG, WAIT_MAX, one_node, wait_gone};
 
 async fn wait_queued(client: &Client, rows: u64) {
-    let range = Range { prefix: Some("fair/"), ..Range::default() };
-    until("a place in the queue", WAIT_MAX, async || match client.count("c", range, None).await {
+    let count = client.kv("c").count(Keys::prefix("fair/"));
+    until("a place in the queue", WAIT_MAX, async || match count.clone().await {
         Ok(counted) if counted.count == rows => Ok(()),
         other => Err(format!("{other:?}")),
     })
@@ -27,7 +27,7 @@ async fn wait_queued(client: &Client, rows: u64) {
 async fn ending_a_lease_deletes_its_rows_and_locks_are_fair() {
     let (cluster, client) = one_node().await;
     let lease = client.lease("c", Duration::from_secs(5)).await.unwrap();
-    let version = client.with_lease(lease.id()).put("c", "a", "1").await.unwrap().version;
+    let version = client.with_lease(lease.id()).kv("c").put("a", "1").await.unwrap().version;
     let shown: Value = cluster.shell(&format!("rdbctl lease show c {} -o json", lease.id())).json();
     assert_eq!(shown["keys"][0], "a");
     drop(lease);
@@ -106,7 +106,7 @@ async fn rdbctl_names_the_holder_of_a_lock() {
     timed_out.fails(6, r#"timed out after 100ms: "alice" holds the lock"#);
     assert_eq!(client.locks("c").await.unwrap()[0].waiting, 0);
 
-    client.put("c", "deploy/config", "1").await.unwrap();
+    client.kv("c").put("deploy/config", "1").await.unwrap();
     let blocked = cluster.shell("rdbctl lock c deploy --ttl 1h --no-wait -- true");
     blocked.fails(6, r#"the row "deploy/config" blocks the lock"#);
 }

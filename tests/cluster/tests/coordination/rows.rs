@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::limits::KEY_BYTES_MAX;
 use client::collections::Layout;
 use client::txn::{Compare, Op, OpResult, Relation, Txn};
-use client::{Client, Expected, Keys, Range};
+use client::{Client, Expected, Keys};
 use serde_json::Value;
 
 use super::{LONG, one_node, wait_gone};
@@ -14,26 +14,26 @@ use super::{LONG, one_node, wait_gone};
 async fn rows_expire_and_keep_their_ttl_through_an_export() {
     let (cluster, client) = one_node().await;
     let (brief, long) = (client.with_ttl(Duration::from_millis(300)), client.with_ttl(LONG));
-    let ttl = async |collection, key| client.entry(collection, key).await.unwrap().unwrap().ttl;
+    let ttl = async |collection, key| client.kv(collection).get(key).await.unwrap().unwrap().ttl;
 
     // A rate limiter: only the first increment sets the TTL, and the count restarts after it.
-    long.increment("rates", "alice", 1).await.unwrap();
-    assert_eq!(brief.increment("rates", "alice", 1).await.unwrap().value.unwrap(), "2");
+    long.kv("rates").increment("alice", 1).await.unwrap();
+    assert_eq!(brief.kv("rates").increment("alice", 1).await.unwrap().value, Some(2));
     assert!(ttl("rates", "alice").await.unwrap() > LONG / 2);
-    brief.increment("rates", "bob", 5).await.unwrap();
+    brief.kv("rates").increment("bob", 5).await.unwrap();
     wait_gone(&client, "rates", "bob").await;
-    assert_eq!(long.increment("rates", "bob", 1).await.unwrap().value.unwrap(), "1");
-    client.put("rates", "bob", "1").await.unwrap();
+    assert_eq!(long.kv("rates").increment("bob", 1).await.unwrap().value, Some(1));
+    client.kv("rates").put("bob", "1").await.unwrap();
     assert_eq!(ttl("rates", "bob").await, None, "a put replaces the lifetime");
     brief.cas("rates", "carol", "1", Expected::Absent).await.unwrap();
     wait_gone(&client, "rates", "carol").await;
     assert_eq!(cluster.shell("rdbctl count rates").ok(), "2\n");
 
-    long.put_bytes("rates", b"\xff", b"").await.unwrap();
+    long.kv("rates").put(b"\xff", b"").await.unwrap();
     cluster.shell("rdbctl append rates dave x --ttl 1h").ok();
     cluster.shell("rdbctl export rates | rdbctl import --into copy --layout ordered").ok();
     assert_eq!(client.collection("copy").await.unwrap().layout, Layout::Ordered);
-    let rows = client.entries("copy", Range::default(), None).await.unwrap().rows;
+    let rows = client.kv("copy").scan(Keys::all()).page().await.unwrap().rows;
     let expiring = rows.iter().map(|row| row.ttl.is_some_and(|ttl| LONG / 2 < ttl && ttl <= LONG));
     assert_eq!(Vec::from_iter(expiring), [true, false, true, true]);
     assert!(cluster.shell("rdbctl get copy dave -o json").json::<Value>()["ttl_ms"].is_u64());
@@ -42,10 +42,10 @@ async fn rows_expire_and_keep_their_ttl_through_an_export() {
 
     for collection in ["rates", "copy"] {
         let key = "k".repeat(KEY_BYTES_MAX);
-        long.put(collection, &key, "1").await.unwrap();
-        assert_eq!(client.append(collection, &key, "2").await.unwrap().value.unwrap(), "12");
-        assert!(client.put(collection, &format!("{key}k"), "1").await.is_err());
-        brief.put(collection, &key, "3").await.unwrap();
+        long.kv(collection).put(&key, "1").await.unwrap();
+        assert_eq!(client.kv(collection).append(&key, "2").await.unwrap().value.unwrap(), "12");
+        assert!(client.kv(collection).put(format!("{key}k"), "1").await.is_err());
+        brief.kv(collection).put(&key, "3").await.unwrap();
         wait_gone(&client, collection, &key).await;
     }
 }
@@ -71,17 +71,19 @@ async fn a_transaction_runs_once_and_past_revisions_are_readable_until_compacted
 
     pages_share_a_revision(&client).await;
 
-    let (past, now) = (first.revision, client.put("jobs", "a", "2").await.unwrap().version);
+    let jobs = client.kv("jobs");
+    let past = first.revision;
+    let now = jobs.put("a", "2").await.unwrap().version;
     assert_eq!(cluster.shell(&format!("rdbctl get jobs a --revision {past}")).ok(), "1\n");
     let scan = format!("rdbctl scan jobs --revision {past} -o plain");
     assert_eq!(cluster.shell(&scan).ok(), "a\t1\nn\t5\n");
-    assert_eq!(client.count("jobs", Range::default(), Some(past)).await.unwrap().count, 2);
-    assert_eq!(client.entry_at("jobs", "p0", past).await, Ok(None));
-    let future = client.entry_at("jobs", "a", now + 1).await.unwrap_err();
+    assert_eq!(jobs.count(Keys::all()).revision(past).await.unwrap().count, 2);
+    assert_eq!(jobs.get("p0").revision(past).await, Ok(None));
+    let future = jobs.get("a").revision(now + 1).await.unwrap_err();
     assert_eq!(future.code(), Some("future_revision"));
     cluster.shell(&format!("rdbctl collections compact jobs {now}")).ok();
-    assert_eq!(client.entry_at("jobs", "a", past).await.unwrap_err().code(), Some("compacted"));
-    assert_eq!(client.entry_at("jobs", "a", now).await.unwrap().unwrap().value, "2");
+    assert_eq!(jobs.get("a").revision(past).await.unwrap_err().code(), Some("compacted"));
+    assert_eq!(jobs.get("a").revision(now).await.unwrap().unwrap().value, "2");
 
     cluster.shell("rdbctl collections set jobs --max-age 1h").ok();
     cluster.shell("rdbctl collections set jobs --max-bytes 64MiB").ok();
@@ -131,9 +133,8 @@ async fn pages_share_a_revision(client: &Client) {
     let revision = write("old").await;
     let (mut values, mut next) = (Vec::new(), Some(None::<String>));
     while let Some(cursor) = next {
-        let cursor = cursor.as_deref();
-        let range = Range { prefix: Some("p"), limit: Some(3), cursor, ..Range::default() };
-        let page = client.entries("jobs", range, None).await.unwrap();
+        let scan = client.kv("jobs").scan(Keys::prefix("p")).page_size(3);
+        let page = scan.cursor(cursor.as_deref()).page().await.unwrap();
         assert_eq!(page.revision, Some(revision));
         values.extend(page.rows.into_iter().map(|row| row.value));
         next = page.cursor.map(Some);

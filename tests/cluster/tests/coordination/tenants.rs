@@ -16,7 +16,7 @@ async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
     let client = cluster.library();
     let keyed = client.with_idempotency_key("first");
     let value = "v".repeat(1_000);
-    keyed.put("heavy", "k", &value).await.unwrap();
+    keyed.kv("heavy").put("k", &value).await.unwrap();
 
     // Each failed condition leaves an id with the row's value.
     let payload = json!({"collection": "heavy", "key": "k", "value": "new", "expected": "other"});
@@ -36,8 +36,8 @@ async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
         assert!(rejection.text().contains("request ids"), "{rejection:?}");
     }
 
-    assert!(keyed.put("heavy", "k", &value).await.unwrap().replay);
-    client.put("light", "k", "v").await.unwrap();
+    assert!(keyed.kv("heavy").put("k", &value).await.unwrap().replay);
+    client.kv("light").put("k", "v").await.unwrap();
     assert_eq!(http.request("DELETE", "/v1/kv/heavy/k", "").await.unwrap().status, 204);
 }
 
@@ -45,18 +45,18 @@ async fn the_request_ids_of_one_collection_leave_space_for_the_others() {
 async fn a_retry_is_replayed_on_a_full_disk() {
     let (cluster, client) = one_node().await;
     let keyed = client.with_idempotency_key("first");
-    keyed.append("c", "k", "v").await.unwrap();
+    keyed.kv("c").append("k", "v").await.unwrap();
     cluster.node(0).terminate();
     cluster
         .node(0)
         .start_through(&["env", "RDB_STORAGE_DISK_RESERVE=1000000GiB"].map(String::from));
 
-    until("a full disk", WAIT_MAX, async || match client.put("c", "new", "v").await {
+    until("a full disk", WAIT_MAX, async || match client.kv("c").put("new", "v").await {
         Err(error) if error.code() == Some("disk_full") => Ok(()),
         other => Err(format!("{other:?}")),
     })
     .await;
-    assert!(keyed.append("c", "k", "v").await.unwrap().replay);
+    assert!(keyed.kv("c").append("k", "v").await.unwrap().replay);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,7 +24,7 @@ async fn write(client: &Client, collection: &str, round: usize) -> Changes {
         let once = client.with_idempotency_key(&format!("{collection}-{round}-{n}"));
         let key = format!("k{}", n % 8);
         let written = tests::deadline::until("a write", WAIT_MAX, async || {
-            once.put(collection, &key, "v").await.map_err(|error| error.to_string())
+            once.kv(collection).put(&key, "v").await.map_err(|error| error.to_string())
         });
         let version = written.await.version;
         changes.entry(key).or_default().push(version);
@@ -100,13 +100,13 @@ async fn watches_see_every_change_once_across_a_shard_move_and_killed_nodes() {
 async fn a_cursor_above_the_current_revision_fails_in_rest_the_library_and_rdbctl() {
     let (cluster, client) = super::one_node().await;
     client.create_collection_with("c", Layout::Ordered, None).await.unwrap();
-    let future = client.put("c", "k", "v").await.unwrap().version + 1;
+    let future = client.kv("c").put("k", "v").await.unwrap().version + 1;
     let watch = || client.watch("c", Options::default().after(future));
     assert_eq!(watch().await.unwrap_err().code(), Some("future_revision"));
     let response = cluster.node(0).client.page(&format!("/v1/watch/c?cursor={future}")).await;
     assert_eq!(response.unwrap().status, 400);
     cluster.shell(&format!("rdbctl watch c --cursor {future}")).fails(2, "in the future");
-    client.put("c", "k", "v").await.unwrap();
+    client.kv("c").put("k", "v").await.unwrap();
     assert_eq!(
         watch().await.unwrap().try_next().await.unwrap().unwrap().cursor,
         future.to_string()

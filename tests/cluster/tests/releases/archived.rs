@@ -149,9 +149,10 @@ async fn assert_content(cluster: &Cluster, expected: &Expected) {
     for collection in collections.iter().filter(|name| *name != "etcd") {
         let mut cursor = None;
         loop {
-            let page = client.pairs(collection, "", cursor.as_deref()).await.unwrap();
+            let scan = client.kv(collection).scan(client::Keys::all());
+            let page = scan.cursor(cursor.as_deref()).page().await.unwrap();
             let rows = page.rows.iter();
-            found.extend(rows.map(|(key, value)| ((collection, key.to_vec()), value.to_vec())));
+            found.extend(rows.map(|row| ((collection, row.key.to_vec()), row.value.to_vec())));
             cursor = page.cursor;
             if cursor.is_none() {
                 break;
@@ -235,7 +236,7 @@ async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
     let client = cluster.library();
     for n in 0..500 {
         let (key, value) = (format!("k{n}"), "v".repeat(3 * n + 1));
-        client.put("rows", &key, &value).await.unwrap();
+        client.kv("rows").put(&key, &value).await.unwrap();
         if n % 10 == 0 {
             client.delete("rows", &key).await.unwrap();
         } else {
@@ -252,7 +253,7 @@ async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
 async fn add_blob_quota_and_user(cluster: &Cluster, expected: &mut Expected) {
     let client = cluster.operator();
     let blob = "blob".repeat(2048);
-    client.put("rows", "blob", &blob).await.unwrap();
+    client.kv("rows").put("blob", &blob).await.unwrap();
     expected.rows.push(("rows".to_owned(), "blob".to_owned(), blob));
 
     let quota_bytes = 1 << 30;

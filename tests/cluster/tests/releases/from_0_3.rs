@@ -28,7 +28,7 @@ async fn nodes_of_0_3_and_of_this_build_serve_as_one_cluster() {
     };
     let cluster = rolling_upgrade(V0_3, while_mixed).await;
     let client = cluster.library();
-    assert!(client.entry("kept-90", "ttl").await.unwrap().unwrap().ttl.is_some());
+    assert!(client.kv("kept-90").get("ttl").await.unwrap().unwrap().ttl.is_some());
     let holder = client.holder("jobs", "lock").await.unwrap().unwrap();
     client.renew_lease("jobs", holder.lease.unwrap()).await.unwrap();
     let options = watch::Options::default().after(holder.token - 1);
@@ -56,7 +56,7 @@ async fn a_backup_of_0_3_restores_above_a_chain_of_restores_by_0_3() {
         drop(old);
         old = Cluster::start_with(options().binary(&release).restored(file, &[])).await;
     }
-    let highest = old.library().put("jobs", "k", "v").await.unwrap().version;
+    let highest = old.library().kv("jobs").put("k", "v").await.unwrap().version;
     drop(old);
     let new = Cluster::start_with(options().restored(&files[0], &[])).await;
     assert!(written.assert_kept(&new).await > highest);

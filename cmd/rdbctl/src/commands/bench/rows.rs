@@ -3,7 +3,7 @@
 //! A read that finds a row must return a value that the benchmark wrote under that key. Otherwise
 //! it counts as failed.
 
-use client::{Client, Error, Range};
+use client::{Client, Entry, Error, Keys};
 use load::{Action, Connection, Failure, Operation, Target};
 
 /// The key and value of the row that marks a collection as created by `rdbctl bench`.
@@ -18,12 +18,12 @@ pub(super) async fn is_foreign(client: &Client, collection: &str) -> Result<bool
     if !names.iter().any(|name| name == collection) {
         return Ok(false);
     }
-    Ok(client.get(collection, MARK.0).await?.is_none())
+    Ok(client.kv(collection).get(MARK.0).await?.is_none())
 }
 
 /// Marks the collection as belonging to `rdbctl bench`.
 pub(super) async fn mark(client: &Client, collection: &str) -> Result<(), Error> {
-    client.put(collection, MARK.0, MARK.1).await.map(drop)
+    client.kv(collection).put(MARK.0, MARK.1).await.map(drop)
 }
 
 /// Writes the row that all clients read with `--spread one-read`.
@@ -34,7 +34,7 @@ pub(super) async fn write_first(
 ) -> Result<(), Error> {
     let first =
         Operation { action: Action::Put, collection: 0, row: 0, value_bytes: bytes, draft: 0 };
-    client.put(collection, &first.key(), &first.value()).await.map(drop)
+    client.kv(collection).put(first.key(), first.value()).await.map(drop)
 }
 
 /// The target of the load: the cluster, and the benchmark's collections in it.
@@ -65,18 +65,14 @@ impl Connection for Rows {
         let collections = &self.collections;
         let collection = collections.get(operation.collection as usize).or(collections.first());
         let collection = collection.map_or("", String::as_str);
-        let client = &self.client;
+        let rows = self.client.kv(collection);
         let key = operation.key();
         let done = match operation.action {
-            Action::Put => client.put(collection, &key, &operation.value()).await.map(drop),
-            Action::Append => client.append(collection, &key, &operation.value()).await.map(drop),
-            Action::Get => {
-                let found = client.get(collection, &key).await;
-                found.and_then(|found| check(operation, found))
-            }
+            Action::Put => rows.put(key, operation.value()).await.map(drop),
+            Action::Append => rows.append(key, operation.value()).await.map(drop),
+            Action::Get => rows.get(key).await.and_then(|found| check(operation, found)),
             Action::Range => {
-                let range = Range { start: &key, limit: Some(RANGE_LIMIT), ..Range::default() };
-                client.range_by_key(collection, range).await.map(drop)
+                rows.scan(Keys::starting_at(key)).limit(RANGE_LIMIT).page().await.map(drop)
             }
         };
         done.map_err(Failed)
@@ -95,9 +91,9 @@ impl Failure for Failed {
     }
 }
 
-fn check(operation: &Operation, found: Option<client::Row>) -> Result<(), Error> {
-    match found.and_then(|found| found.value) {
-        Some(value) if !operation.is_value(&value) => {
+fn check(operation: &Operation, found: Option<Entry>) -> Result<(), Error> {
+    match found {
+        Some(row) if !str::from_utf8(&row.value).is_ok_and(|value| operation.is_value(value)) => {
             let message =
                 format!("{} has a value that the benchmark did not write", operation.key());
             Err(Error::Garbled { message })
@@ -108,16 +104,16 @@ fn check(operation: &Operation, found: Option<client::Row>) -> Result<(), Error>
 
 #[cfg(test)]
 mod tests {
-    use client::Row;
-
     use super::*;
 
     #[test]
     fn a_read_finds_nothing_or_what_a_bench_wrote() {
         let (action, row) = (Action::Get, 0xab);
         let operation = Operation { action, collection: 0, row, value_bytes: 1, draft: 0 };
-        let row = |value: &str| {
-            Some(Row { key: "k".to_owned(), value: Some(value.to_owned()), version: Some(1) })
+        let row = |value: &'static str| {
+            let mut row = Entry::default();
+            row.value = value.into();
+            Some(row)
         };
         assert!(check(&operation, None).is_ok());
         assert!(check(&operation, row("000000ab0")).is_ok());

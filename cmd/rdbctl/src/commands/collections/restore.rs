@@ -354,7 +354,7 @@ async fn check_target(
     // A role that is limited to a prefix may list collections, but not describe one.
     let all = client.collections().await.map_err(read_error)?;
     let Some(listed) = all.iter().find(|listed| listed.name == name) else { return Ok(None) };
-    if let Err(error) = client.entry(name, "-").await
+    if let Err(error) = client.kv(name).get("-").await
         && error.code() == Some("loading")
     {
         return Err(BulkLoad::new(client, name, "restore").failure(error));

@@ -125,7 +125,7 @@ async fn prepare(
         return Ok("no node is surplus");
     }
     let client = &connection.client;
-    match client.overview().await.map_err(read_error) {
+    match client.full_overview().await.map_err(read_error) {
         Err(CommandError { exit: Exit::Unreachable | Exit::Unavailable, .. }) if from.is_none() => {
             return Ok("warning: no cluster responds, so nothing was drained");
         }
@@ -204,7 +204,7 @@ async fn round(
     phase: Phase,
     last_plan: &mut Plan,
 ) -> Result<Option<String>, CommandError> {
-    let overview = client.overview().await.map_err(read_error)?;
+    let overview = client.full_overview().await.map_err(read_error)?.overview;
     if args.to < NODES_MIN && overview.nodes.iter().any(|node| args.is_surplus(&node.name)) {
         let message = format!("a cluster cannot shrink below {NODES_MIN} nodes");
         return Err(usage(message, "restore a backup into a smaller cluster instead"));
@@ -219,9 +219,10 @@ async fn round(
         reason = Some(match step {
             Step::Wait(reason) => reason,
             Step::Submit(op) => {
-                let plan = client.order(&op, false).await;
-                *last_plan =
-                    plan.map_err(|error| CommandError::from_client(&error, RequestKind::Admin))?;
+                let response = client.administer(&op.into(), false).await;
+                *last_plan = response
+                    .map_err(|error| CommandError::from_client(&error, RequestKind::Admin))?
+                    .plan;
                 pending.to_owned()
             }
         });
