@@ -97,6 +97,7 @@ pub(crate) fn parse_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
     let applied = match headers.get("rdb-applied").map(|value| value.as_bytes()) {
         Some(b"no") => Applied::No,
         Some(b"unknown") => Applied::Unknown,
+        None if is_unknown_path(status, headers) => Applied::No,
         _ => return lost(status.as_u16(), &format!("HTTP {status} from a proxy or other server")),
     };
     let problem = serde_json::from_slice(body).unwrap_or_else(|_| Problem {
@@ -113,6 +114,11 @@ pub(crate) fn parse_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
     let seconds: Option<u32> = seconds.filter(|_| code == RATE_LIMITED);
     let retry_after = seconds.map(|seconds| Duration::from_secs(seconds.into()));
     Failed { trouble, status: status.as_u16(), code, message, retry_after }
+}
+
+/// Whether a node has no route for the path, as when a name in it is empty. No retry can help.
+pub(crate) fn is_unknown_path(status: StatusCode, headers: &HeaderMap) -> bool {
+    status == StatusCode::NOT_FOUND && headers.contains_key("rdb-served-by")
 }
 
 /// Returns an error's body if that is one short sentence, like the one for HTTP on a TLS port.

@@ -100,8 +100,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Rejected`] with the code `wrong_code` if no endpoint accepts `code`, or
-    /// `upgrade_pending` while a node may run a release without access control.
+    /// Returns [`Error::Rejected`] with the code `wrong_code` if no endpoint accepts `code`.
     pub async fn enable_auth(&self, closed: bool, code: Option<&str>) -> Result<NewToken, Error> {
         self.new_token("enable", code, |hash| json!({"hash": hash, "closed": closed})).await
     }

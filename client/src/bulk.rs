@@ -23,7 +23,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails without the `monitor` permission, and at a node of release 0.3.0 or earlier.
+    /// Fails without the `monitor` permission.
     pub async fn backups(&self) -> Result<Backups, Error> {
         self.manage(RestRequest::new("backups", Method::GET, &["backups"])).await
     }
@@ -39,13 +39,12 @@ impl Client {
     ///
     /// Fails unless every group has a majority.
     pub async fn start_backup(&self) -> Result<Backup, Error> {
-        let request = || RestRequest::new("backup", Method::POST, &["backups"]);
         let format = api::backup::FORMAT.to_string();
-        match self.manage(RestRequest { query: &[("format", &format)], ..request() }).await {
-            // A node of release 0.2.0 rejects the parameter, and its cluster needs only format 1.
-            Err(Error::Rejected { status: 400, .. }) => self.manage(request()).await,
-            result => result,
-        }
+        self.manage(RestRequest {
+            query: &[("format", &format)],
+            ..RestRequest::new("backup", Method::POST, &["backups"])
+        })
+        .await
     }
 
     /// Starts a backup like [`Self::start_backup`], but always in format 1, which release 0.2.0 can

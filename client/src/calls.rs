@@ -111,9 +111,6 @@ impl Client {
     /// and applies `ttl` only if it creates the row. Transactions ignore this setting; use
     /// [`Op::ttl`](crate::txn::Op::ttl) there.
     ///
-    /// A node of release 0.2.0 or older writes the row without a TTL. The call then fails with
-    /// [`Error::Unknown`] and the code `lifetime_ignored`.
-    ///
     /// # Example
     ///
     /// ```no_run
@@ -374,9 +371,7 @@ impl Client {
             Lifetime::Ttl(ms) => payload.ttl_ms = Some(ms),
             Lifetime::Lease(id) => payload.lease = Some(id),
         }
-        let response = self.write(action, collection, payload).await?;
-        response.attributes.confirms(self.lifetime)?;
-        response.written()
+        self.write(action, collection, payload).await?.written()
     }
 
     pub(crate) async fn read<'r>(

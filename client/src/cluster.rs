@@ -33,7 +33,7 @@ use serde_json::{Value, json};
 
 use crate::error::Error;
 use crate::handle::Client;
-use crate::manage::{RestRequest, UPGRADE_PENDING};
+use crate::manage::RestRequest;
 
 impl Client {
     /// Returns the cluster's nodes, groups, settings, pending work, zones and dedicated groups.
@@ -112,7 +112,6 @@ impl Client {
             ..RestRequest::new(what, method, path)
         })
         .await
-        .map_err(explain_older_release)
     }
 
     /// Raises the cluster version now, which enables the features of the nodes' release.
@@ -153,17 +152,6 @@ impl Client {
     /// Returns the running and waiting shard moves with their progress, as one node sees them.
     pub async fn moves(&self) -> Result<Moves, Error> {
         self.manage(RestRequest::new("moves", Method::GET, &["moves"])).await
-    }
-}
-
-/// Reports a field that the node does not know as `upgrade_pending`, as an upgraded node would.
-fn explain_older_release(error: Error) -> Error {
-    match error {
-        Error::Rejected { status: 400, message, .. } if message.contains("unknown field") => {
-            let message = "a node runs an older release that lacks this option: upgrade every node";
-            Error::Rejected { status: 409, code: UPGRADE_PENDING.into(), message: message.into() }
-        }
-        other => other,
     }
 }
 

@@ -9,10 +9,10 @@ use serde_json::json;
 
 use api::activity::LogOverridden;
 
-use crate::attempt::{Failed, Received};
+use crate::attempt::{Failed, Received, parse_error};
 use crate::error::Error;
 use crate::handle::Client;
-use crate::manage::{ErrorHistory, RestRequest, at};
+use crate::manage::{RestRequest, at};
 use crate::response;
 
 /// The subject of a report. `/v1/openapi.json` describes the JSON of each.
@@ -121,6 +121,6 @@ impl Client {
 fn body(received: Received) -> Result<Vec<u8>, Failed> {
     match received.status {
         StatusCode::OK => Ok(received.body),
-        _ => Err(ErrorHistory::default().record(&received)),
+        _ => Err(parse_error(received.status, &received.headers, &received.body)),
     }
 }

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use api::row::{LeaseId, Lifetime};
+use api::row::LeaseId;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
-
-use crate::error::Error;
 
 /// A row with everything that the cluster records about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -109,22 +107,6 @@ impl TryFrom<WireRow> for Entry {
         let value = encoding.decode(value)?;
         let ttl = ttl_ms.map(Duration::from_millis);
         Ok(Self { key, value, version, ttl, lease, created, writes })
-    }
-}
-
-impl Entry {
-    /// Checks that the response to a successful write echoes the requested lifetime.
-    pub(crate) fn confirms(&self, lifetime: Lifetime) -> Result<(), Error> {
-        match (lifetime, self.ttl, self.lease) {
-            (Lifetime::Forever, ..) | (Lifetime::Ttl(_), Some(_), _) => Ok(()),
-            (Lifetime::Lease(wanted), _, Some(echoed)) if wanted == echoed => Ok(()),
-            _ => Err(Error::Unknown {
-                code: "lifetime_ignored".to_owned(),
-                message: "the row was written, but the node did not confirm its TTL or lease; \
-                          older releases ignore both, so the row may never expire"
-                    .to_owned(),
-            }),
-        }
     }
 }
 

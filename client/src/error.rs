@@ -28,8 +28,8 @@ pub(crate) fn absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
 /// Error codes are stable, so programs can match on them. Messages are meant for people and may
 /// change. `docs/reference/errors.md` lists the codes that nodes send. The client adds
 /// `unreachable` if it could not connect, `no_answer` if no response from a node arrived,
-/// `http_error` if an error response has no readable body, `lifetime_ignored` if a node wrote a row
-/// without confirming its TTL or lease, and `lease_lost` if a lock's waiter lost its lease.
+/// `http_error` if an error response has no readable body, and `lease_lost` if a lock's waiter lost
+/// its lease.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The condition of a conditional write does not hold, and nothing changed.

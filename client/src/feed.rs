@@ -14,12 +14,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::attempt::{Failed, command, lost, transport_failure};
+use crate::attempt::{Failed, command, lost, parse_error, transport_failure};
 use crate::endpoint::{Exchange, Terms, Tried};
 use crate::error::Error;
 use crate::execute::random_key;
 use crate::handle::Client;
-use crate::manage::{ErrorHistory, RESERVED, at, check_path};
+use crate::manage::{RESERVED, at, check_path};
 use crate::retry::Trouble;
 use crate::trace::Step;
 
@@ -90,7 +90,6 @@ impl Feed {
         let deadline = Instant::now() + shared.settings.timeout;
         let policy = shared.settings.policy;
         let mut attempts = 0_u32;
-        let mut errors = ErrorHistory::default();
         let mut tried = Tried::default();
 
         loop {
@@ -99,7 +98,7 @@ impl Feed {
             } else {
                 deadline.saturating_duration_since(Instant::now()).min(SILENCE_MAX)
             };
-            let failed = match self.attempt(&mut errors, &mut tried, limit).await {
+            let failed = match self.attempt(&mut tried, limit).await {
                 Ok(message) => {
                     self.is_established = true;
                     return Ok(message);
@@ -137,24 +136,18 @@ impl Feed {
 
     async fn attempt<T: DeserializeOwned>(
         &mut self,
-        errors: &mut ErrorHistory,
         tried: &mut Tried,
         silence_max: Duration,
     ) -> Result<T, Failed> {
         let connection = if let Some(connection) = self.connection.take() {
             connection
         } else {
-            self.connect(errors, tried, silence_max).await?
+            self.connect(tried, silence_max).await?
         };
         parse(&self.connection.insert(connection).line(silence_max).await?)
     }
 
-    async fn connect(
-        &self,
-        errors: &mut ErrorHistory,
-        tried: &mut Tried,
-        limit: Duration,
-    ) -> Result<Connection, Failed> {
+    async fn connect(&self, tried: &mut Tried, limit: Duration) -> Result<Connection, Failed> {
         let shared = &*self.client.shared;
         let endpoint = shared.endpoint(self.endpoint);
         let path: Vec<_> = self.path.iter().map(String::as_str).collect();
@@ -169,7 +162,8 @@ impl Feed {
         let terms = Terms { deadline: Instant::now() + limit, ..shared.terms() };
         let (exchange, response) = endpoint.open(request, terms, tried).await?;
         if !response.status().is_success() {
-            return Err(errors.record(&exchange.receive(response).await?));
+            let received = exchange.receive(response).await?;
+            return Err(parse_error(received.status, &received.headers, &received.body));
         }
         Ok(Connection { exchange, response, buffer: BytesMut::new(), searched: 0 })
     }

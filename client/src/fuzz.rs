@@ -10,7 +10,7 @@ use fuzz::{Taken, Target};
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::attempt::{Attempt, classify, parse_error};
+use crate::attempt::{Attempt, classify, is_unknown_path, parse_error};
 use crate::health::checkup;
 use crate::response::Response;
 
@@ -63,7 +63,9 @@ fn fuzz_client_attempts() {
         let Some((status, headers, body)) = split_response(input.bytes) else {
             return Taken::refused("no response");
         };
-        let said_no = headers.get("rdb-applied").is_some_and(|said| said == "no");
+        let said_no = headers
+            .get("rdb-applied")
+            .map_or_else(|| is_unknown_path(status, &headers), |said| said == "no");
         match input.decode(|_| classify(status, &headers, body)) {
             Attempt::Success(_) => assert_eq!(status, StatusCode::OK),
             Attempt::Mismatch(_) => assert_eq!(status, StatusCode::CONFLICT),

@@ -1,10 +1,9 @@
-//! Sends requests to the routes under `/v1`, which nodes of older releases may not have.
+//! Sends requests to the routes under `/v1`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::ShardId;
 use api::auth::ADMIN_CODE_HEADER;
-use api::{Applied, ShardId};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -22,14 +21,8 @@ use crate::handle::Client;
 use crate::response::{header, json};
 use crate::retry::Trouble;
 
-/// The most attempts at one node that lacks the route. A proxy may pick another node each time.
-const OLD_NODE_ATTEMPTS_MAX: u32 = 3;
-
 /// How long other endpoints may take to respond to a poll after the first one has.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// The error code that newer nodes also use to reject changes while an older node remains.
-pub(crate) const UPGRADE_PENDING: &str = "upgrade_pending";
 
 /// The bytes that are percent-encoded in a path segment: all but RFC 3986's unreserved ones.
 pub(crate) const RESERVED: &AsciiSet =
@@ -167,8 +160,7 @@ impl Client {
             command(attempt, body, key, timeout)
         };
 
-        let mut errors =
-            ErrorHistory { endpoints: shared.endpoints.len(), ..ErrorHistory::default() };
+        let mut errors = ErrorHistory { last: None, endpoints: shared.endpoints.len() };
         let read = |endpoint, response: Received| {
             if !request.is_settled_by(&response) {
                 return Err(errors.record(&response));
@@ -189,7 +181,7 @@ impl Client {
         let first = self.leader_for(&request).unwrap_or_else(|| shared.preferred());
         let result = self.retry(request.what, reads, first, build, read).await;
         match (result, errors.last) {
-            // Prefer a node's own error to that of a dead or outdated endpoint that came last.
+            // Prefer a node's own error to that of a dead endpoint that came last.
             (Err(Error::NotApplied { .. }), Some(last)) => Err(last.into_error(false)),
             (result, _) => result,
         }
@@ -204,11 +196,8 @@ impl Client {
 }
 
 /// The error responses that one call has received.
-#[derive(Default)]
-pub(crate) struct ErrorHistory {
-    /// How often each node responded that it does not have the route.
-    old: BTreeMap<String, u32>,
-    /// The last error response of any other kind.
+struct ErrorHistory {
+    /// The last error response.
     last: Option<Failed>,
     /// The number of endpoints that have not rejected the admin code yet. Only one accepts it.
     endpoints: usize,
@@ -216,33 +205,15 @@ pub(crate) struct ErrorHistory {
 
 impl ErrorHistory {
     /// Records an error response, and classifies it for the retry policy.
-    pub(crate) fn record(&mut self, response: &Received) -> Failed {
-        let is_old = response.status == StatusCode::NOT_FOUND
-            && !response.headers.contains_key("rdb-applied");
-        let node = response.headers.get("rdb-served-by").and_then(|name| name.to_str().ok());
-        let Some(node) = node.filter(|_| is_old) else {
-            let mut failed = self
-                .last
-                .insert(parse_error(response.status, &response.headers, &response.body))
-                .clone();
-            if failed.code == "wrong_code" && self.endpoints > 1 {
-                self.endpoints -= 1;
-                failed.trouble = Trouble::Unavailable(failed.trouble.applied());
-            }
-            return failed;
-        };
+    fn record(&mut self, response: &Received) -> Failed {
+        let mut failed = parse_error(response.status, &response.headers, &response.body);
+        self.last = Some(failed.clone());
 
-        let count = self.old.entry(node.to_owned()).or_default();
-        *count += 1;
-        let retryable = *count < OLD_NODE_ATTEMPTS_MAX || self.last.is_some();
-        let names = self.old.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let message =
-            format!("the older release that runs on {names} lacks this route: upgrade every node");
-        let trouble = Trouble::from_response(Applied::No, false, retryable);
-        Failed {
-            status: response.status.as_u16(),
-            ..Failed::new(trouble, UPGRADE_PENDING, &message)
+        if failed.code == "wrong_code" && self.endpoints > 1 {
+            self.endpoints -= 1;
+            failed.trouble = Trouble::Unavailable(failed.trouble.applied());
         }
+        failed
     }
 }
 

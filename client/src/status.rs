@@ -37,7 +37,7 @@ impl Client {
     /// endpoint, in the order of [`Builder::endpoints`](crate::Builder::endpoints). An endpoint
     /// that does not respond has an error in [`Seen::status`].
     ///
-    /// The diagnostics are empty if the endpoint returns no status or runs an older release.
+    /// The diagnostics are empty if the endpoint returns no status.
     pub async fn diagnose(&self) -> Vec<(Seen, Diagnostics)> {
         let responses = self.shared.broadcast_path(Method::GET, PATH, parse).await;
         let all = responses.map(|(endpoint, body)| match body.and_then(split) {

@@ -126,7 +126,7 @@ impl Options {
         Self { cursor: Some(cursor.to_string()), ..self }
     }
 
-    /// Includes the time in each event. Nodes before release 0.5.0 reject such a watch.
+    /// Includes the time in each event.
     #[must_use]
     pub fn times(self) -> Self {
         Self { times: true, ..self }

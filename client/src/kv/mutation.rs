@@ -8,7 +8,7 @@ use reqwest::header::{IF_MATCH, IF_NONE_MATCH};
 use reqwest::{Method, StatusCode};
 
 use super::{Kv, Updated, parameter};
-use crate::entry::{Entry, millis};
+use crate::entry::millis;
 use crate::error::Error;
 use crate::manage::{RestRequest, is_dot_segment};
 use crate::request::Payload;
@@ -151,7 +151,6 @@ impl Mutation {
         if response.status == StatusCode::PRECONDITION_FAILED {
             return Err(self.conflict(version));
         }
-        Entry::from_headers(&response.headers).confirms(kv.client.lifetime)?;
 
         let replay = header(&response.headers, "rdb-replay").unwrap_or(false);
         let value = (response.status == StatusCode::OK).then(|| response.body.into());

@@ -15,8 +15,8 @@ impl Client {
     /// Returns the status of every node that an endpoint reaches, with the node's diagnostics.
     ///
     /// All endpoints are queried concurrently and without retries, so a node may appear several
-    /// times. An endpoint adds nothing if it fails, is much slower than another, or runs release
-    /// 0.3.0 or earlier. [`Self::diagnose`] reports the errors of endpoints.
+    /// times. An endpoint adds nothing if it fails, or is much slower than another.
+    /// [`Self::diagnose`] reports the errors of endpoints.
     pub async fn relayed_statuses(&self) -> Vec<(Status, Diagnostics)> {
         let responses = self.poll_endpoints::<Relayed>(&["statuses"]).await;
         let statuses = responses.into_iter().flat_map(|response| response.statuses);

@@ -1,4 +1,4 @@
-//! Tests admin operations, including through endpoints that are dead, outdated or lagging.
+//! Tests admin operations, including through endpoints that are dead or lagging.
 
 use std::time::Duration;
 
@@ -8,34 +8,18 @@ use client::Error;
 use client::cluster::{AdminOp, NodeState, Overview, freshness};
 use fake::Fault;
 
-use crate::cluster::{Cluster, builder, canned_server, unused_address};
-
-/// The response of release 0.1.0 for an unknown path.
-const OLD: &str =
-    "HTTP/1.1 404 Not Found\r\nrdb-served-by: n7\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+use crate::cluster::{Cluster, builder, unused_address};
 
 #[tokio::test]
-async fn an_admin_op_skips_nodes_that_are_dead_old_or_not_ready() {
+async fn an_admin_op_skips_nodes_that_are_dead_or_not_ready() {
     let cluster = Cluster::start(1).await;
     cluster.fake.becomes(NodeState::Draining);
     let not_ready = Fault::Fail(Unavailable::NotReady { reason: "it starts".into() }.into());
     cluster.fake.plan(vec![not_ready; 4]);
-    let client = builder(&[canned_server(OLD).await, unused_address().await, cluster.addresses[0]])
-        .build()
-        .unwrap();
+    let client = builder(&[unused_address().await, cluster.addresses[0]]).build().unwrap();
     let op = AdminOp::Drain("n1".into());
     assert_eq!(client.administer(&op.clone().into(), false).await.unwrap().plan.node_id, Some(1));
     assert_eq!(*cluster.fake.admin_ops.lock(), [(op, false)]);
-}
-
-#[tokio::test]
-async fn if_only_old_nodes_respond_the_error_names_them() {
-    let client = builder(&[canned_server(OLD).await, unused_address().await]).build().unwrap();
-    let removed = client.administer(&AdminOp::Remove("n1".into()).into(), false).await;
-    for error in [removed.unwrap_err(), client.full_overview().await.unwrap_err()] {
-        let Error::Rejected { code, message, .. } = error else { panic!("{error}") };
-        assert!(code == "upgrade_pending" && message.contains("runs on n7"), "{message}");
-    }
 }
 
 #[tokio::test]

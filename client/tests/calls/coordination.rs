@@ -1,4 +1,4 @@
-//! Tests watches, leases, locks and TTLs against endpoints that send scripted responses.
+//! Tests watches, leases and locks against endpoints that send scripted responses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use client::lease::Loss;
 use client::watch::Options;
-use client::{Client, Error, Keys};
+use client::{Client, Keys};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -97,20 +97,6 @@ async fn a_watch_leaves_a_silent_node() {
     let watch = client.watch("c", Options::default()).await.unwrap();
     let cursors: Vec<_> = watch.take(2).map_ok(|it| it.cursor).try_collect().await.unwrap();
     assert_eq!(cursors, ["0", "1"]);
-}
-
-#[tokio::test]
-async fn a_write_fails_if_the_node_ignores_its_ttl() {
-    let (client, _) = scripted(|number, _| {
-        let echo = if number == 0 { "rdb-ttl-ms: 2000\r\n" } else { "" };
-        reply(200, &format!("rdb-version: 1\r\n{echo}"), r#"{"key":"k","value":"v"}"#)
-    })
-    .await;
-    client.with_ttl(TTL).kv("c").put("k", "v").await.unwrap();
-    for client in [client.with_ttl(TTL), client.with_lease("ff".parse().unwrap())] {
-        let error = client.kv("c").increment("k", 1).await.unwrap_err();
-        assert!(matches!(error, Error::Unknown { code, .. } if code == "lifetime_ignored"));
-    }
 }
 
 #[tokio::test]

@@ -60,10 +60,6 @@ impl CommandError {
             }
             Error::Rejected { status, code, .. } => rejected(*status, code),
             Error::NotApplied { code, message } => not_applied(code, message),
-            Error::Unknown { code, .. } if code == "lifetime_ignored" => (
-                Exit::Unknown,
-                "upgrade every node, then put the row again or delete it".to_owned(),
-            ),
             Error::Unknown { .. } => (Exit::Unknown, retry_hint(kind)),
             Error::Garbled { .. } => match kind {
                 RequestKind::Write(_)
@@ -232,11 +228,6 @@ fn rejected(status: u16, code: &str) -> (Exit, String) {
         "no_such_map" => (Exit::NotFound, "`rdbctl map` shows the latest map"),
         "backup_failed" => (Exit::Unavailable, "check `rdbctl status`, and take another backup"),
         "no_groups" => (Exit::Unavailable, ADD_A_GROUP),
-        "upgrade_pending" if status == 404 => (
-            Exit::Conflict,
-            "nothing changed; until every node is upgraded, set --endpoints to an upgraded node, \
-             or use the rdbctl of the older release",
-        ),
         "upgrade_pending" => (
             Exit::Conflict,
             "nothing changed; once every node is upgraded, `rdbctl cluster finish-upgrade` enables \

@@ -39,9 +39,8 @@ pub(crate) async fn show<R: DeserializeOwned>(
 fn missing_nodes<R>(reports: &Reports<R>) -> Option<String> {
     let silent = reports.nodes.iter().filter(|node| node.report.is_none());
     let names: Vec<&str> = silent.map(|node| node.name.as_str()).collect();
-    (!names.is_empty()).then(|| {
-        format!("warning: no report from {} (unreachable, or an older release)", names.join(", "))
-    })
+    (!names.is_empty())
+        .then(|| format!("warning: no report from {} (unreachable)", names.join(", ")))
 }
 
 /// Returns the bytes of a key in a report.

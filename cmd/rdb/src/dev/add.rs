@@ -12,10 +12,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Node, WarningCode};
-use api::limits::{NODES_MAX, NODES_MAX_V4};
+use api::limits::NODES_MAX;
 use api::status::Status;
 use api::topology::Zone;
-use api::version;
 use clap::Args;
 use disk::fault::OrFault;
 use nix::fcntl::{Flock, FlockArg};
@@ -87,15 +86,12 @@ pub fn run(directory: &Path, args: &AddArgs) -> Result<Exit, Failure> {
 }
 
 async fn add(root: &Path, args: &AddArgs) -> Result<(), Failure> {
-    if report(root).await?.removed.is_none() {
-        let message = "the running `rdb dev` is version 0.1.0, which cannot add nodes; stop it and \
-                       start it again with this version";
-        return Err(Failure::new(Exit::Unavailable, message));
-    }
+    // Wait until the cluster is up.
+    report(root).await?;
 
     let plan = load(root)?;
     let client = StatusClient::new(&plan.ca())?;
-    reject_old_nodes(&plan, &client).await?;
+    reject_pending_upgrade(&plan, &client).await?;
 
     let choice = choose(root, args.zone.as_ref(), args.dry_run)?;
     let node = &choice.node;
@@ -150,19 +146,15 @@ async fn statuses(plan: &Plan, client: &StatusClient) -> Vec<Status> {
     client.query(running.map(|node| node.https_port)).await.into_iter().flatten().collect()
 }
 
-async fn reject_old_nodes(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
+async fn reject_pending_upgrade(plan: &Plan, client: &StatusClient) -> Result<(), Failure> {
     let start = Instant::now();
     let mut progress = output::progress_lines();
     loop {
         let statuses = statuses(plan, client).await;
-        let old = statuses.iter().filter(|status| status.ready && status.cluster.is_none());
-        let old: Vec<_> = old.map(|status| status.node.as_str()).collect();
-        let why = match status::warning(&statuses, WarningCode::UpgradePending) {
-            Some(warning) => warning.to_owned(),
-            None if old.is_empty() => return Ok(()),
-            None => format!("upgrade {} from release 0.1.0 first", old.join(", ")),
+        let Some(why) = status::warning(&statuses, WarningCode::UpgradePending) else {
+            return Ok(());
         };
-        if !old.is_empty() || start.elapsed() > GOSSIP_TIMEOUT {
+        if start.elapsed() > GOSSIP_TIMEOUT {
             return Err(Failure::new(Exit::Unavailable, format!("no node can join: {why}")));
         }
         progress.update(&format!("waiting: {why}"));
@@ -176,9 +168,6 @@ fn choose(root: &Path, zone: Option<&Zone>, dry_run: bool) -> Result<Choice, Fai
     let _marker = marker::lock(root)?;
     let mut plan = load(root)?;
     let roster = Roster::read(&plan);
-    if zone.is_some() && roster.is_below(version::ZONES) {
-        return Err(needs_upgrade("zones"));
-    }
 
     let lock = |file| Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
     for node in roster.present(&plan).filter(|node| zone.is_none() || node.zone.as_ref() == zone) {
@@ -204,9 +193,6 @@ fn choose(root: &Path, zone: Option<&Zone>, dry_run: bool) -> Result<Choice, Fai
 /// Picks a node number that was never used, and ports that no running or stopped node has.
 fn next(plan: &Plan, roster: &Roster, zone: Option<&Zone>) -> Result<Added, Failure> {
     let seeds = roster.addresses(plan);
-    if seeds.len() >= NODES_MAX_V4 && roster.is_below(version::LARGE_CLUSTERS) {
-        return Err(needs_upgrade(&format!("more than {NODES_MAX_V4} nodes")));
-    }
     if seeds.len() >= NODES_MAX {
         return Err(Failure::usage(format!(
             "the cluster is full: it can have at most {NODES_MAX} nodes, including dead ones; \
@@ -231,13 +217,6 @@ fn next(plan: &Plan, roster: &Roster, zone: Option<&Zone>) -> Result<Added, Fail
     added.ok_or_else(|| Failure::refused("cannot find two free ports; free some and try again"))
 }
 
-fn needs_upgrade(feature: &str) -> Failure {
-    Failure::usage(format!(
-        "the cluster cannot have {feature} until all of its nodes are upgraded; restart `rdb dev` \
-         with this release"
-    ))
-}
-
 /// Waits for the node's entry in `dev.json` and returns it. Fails if the node has exited.
 async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
     let name = &node.name;
@@ -245,7 +224,7 @@ async fn started(root: &Path, node: &NodePlan) -> Result<NodeReport, Failure> {
         let report = report(root).await.map_err(|failure| {
             Failure::new(failure.exit, format!("{failure}\nhint: {name} will start with it"))
         })?;
-        if report.removed.is_some_and(|removed| removed.contains(name)) {
+        if report.removed.contains(name) {
             break format!("{name} has been removed from the cluster");
         }
         match report.nodes.into_iter().find(|listed| listed.name == *name) {

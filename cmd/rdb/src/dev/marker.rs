@@ -19,8 +19,8 @@ use crate::output;
 
 /// The format version of a marker without added nodes.
 pub const FORMAT: u32 = 1;
-/// The format version of a marker with added nodes. Release 0.1.0 must reject such a marker,
-/// because it would forget those nodes.
+/// The format version of a marker with added nodes. A reader of format 1 must reject it, because it
+/// would forget those nodes.
 pub const FORMAT_GROWN: u32 = 2;
 
 const MARKER: &str = "made-by-rdb-dev.json";

@@ -19,8 +19,8 @@ pub struct Report {
     client_key: String,
     /// The nodes, including dead ones but not removed ones.
     pub nodes: Vec<NodeReport>,
-    /// The names of the removed nodes; `None` if release 0.1.0 wrote the file.
-    pub removed: Option<Vec<String>>,
+    /// The names of the removed nodes.
+    pub removed: Vec<String>,
 }
 
 /// One node in `dev.json`.
@@ -51,9 +51,7 @@ impl Report {
             ca: plan.ca().display().to_string(),
             client_cert: file("client.crt"),
             client_key: file("client.key"),
-            removed: Some(
-                names.filter(|name| nodes.iter().all(|node| node.name != *name)).collect(),
-            ),
+            removed: names.filter(|name| nodes.iter().all(|node| node.name != *name)).collect(),
             nodes,
         }
     }

@@ -66,11 +66,6 @@ impl Roster {
         self.cluster.is_some()
     }
 
-    /// Whether the cluster exists, and has not reached this cluster version.
-    pub fn is_below(&self, version: u32) -> bool {
-        self.is_bootstrapped() && self.newest.cluster_version < version
-    }
-
     /// Returns the node id recorded in the node's data directory.
     pub fn id(&self, name: &str) -> Option<u64> {
         self.identities.get(name).map(|adopted| adopted.node_id.0)

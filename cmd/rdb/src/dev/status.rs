@@ -98,13 +98,9 @@ pub fn assess(running: &[bool], responses: &[Option<Status>]) -> Readiness {
 fn groups(statuses: &[&Status]) -> BTreeSet<u32> {
     let newest =
         statuses.iter().flat_map(|status| &status.cluster).max_by_key(|overview| overview.version);
-    let Some(newest) = newest else {
-        // Nodes of release 0.1.0 report no topology, but have a replica of every group.
-        return statuses.iter().flat_map(|status| &status.groups).map(|group| group.gid).collect();
-    };
     newest
-        .groups
         .iter()
+        .flat_map(|overview| &overview.groups)
         .filter(|group| group.state != GroupState::Forming)
         .map(|group| group.gid)
         .collect()
@@ -164,6 +160,8 @@ fn describe(nodes: usize, statuses: &[&Status], ready: usize, leaderless: &[u32]
 
 #[cfg(test)]
 mod tests {
+    use api::cluster::Group;
+
     use super::*;
 
     fn status(ready: bool, leaders: &[Option<&str>]) -> Option<Status> {
@@ -171,8 +169,12 @@ mod tests {
             let leader = leader.map(str::to_owned);
             GroupStatus { gid, leader, ..GroupStatus::default() }
         });
+        let groups = Vec::from_iter(groups);
+        let state = GroupState::Active;
+        let listed = groups.iter().map(|group| Group { gid: group.gid, state, ..Group::default() });
+        let cluster = Some(Overview { groups: listed.collect(), ..Overview::default() });
         let cluster_id = "c1".to_owned();
-        Some(Status { cluster_id, ready, groups: groups.collect(), ..Status::default() })
+        Some(Status { cluster_id, ready, groups, cluster, ..Status::default() })
     }
 
     #[test]
@@ -204,7 +206,7 @@ mod tests {
     #[test]
     fn the_newest_record_says_which_groups_need_a_leader() {
         let knows = |version, gid, state| {
-            let group = api::cluster::Group { gid, state, ..Default::default() };
+            let group = Group { gid, state, ..Group::default() };
             let cluster = Some(Overview { version, groups: vec![group], ..Overview::default() });
             status(true, &[Some("a"), None]).map(|status| Status { cluster, ..status })
         };

@@ -81,14 +81,7 @@ pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Outp
         found: BTreeMap::new(),
     };
     require_ordered(search.client, &args.collection).await?;
-    let mut result = search.run().await;
-    if matches!(result, Err(Error::Rejected { status: 400, .. })) {
-        // Nodes before release 0.5.0 reject a watch with times.
-        search.wants_times = false;
-        search.found.clear();
-        result = search.run().await;
-    }
-    let oldest = result.map_err(history_error)?;
+    let oldest = search.run().await.map_err(history_error)?;
 
     let header = ["REVISION", "PUTS", "DELETES", "EXPIRED"].into_iter();
     let mut table = Table::new(header.chain(has_time_column.then_some("TIME")).chain(["KEY"]));

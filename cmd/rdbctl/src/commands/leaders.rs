@@ -66,14 +66,8 @@ impl AdminCommand for BalanceArgs {
 
 /// Explains why `leaders balance` does not move any leader.
 fn why_leaders_stay(full: &FullOverview) -> &'static str {
-    let overview = &full.overview;
-    let machines: BTreeSet<_> = overview.nodes.iter().map(|node| &node.machine).collect();
-    if overview.level < api::version::RESHARDING {
-        "leaders are balanced only once every node is upgraded"
-    } else if machines.len() == 1
-        && !machines.contains(&None)
-        && full.placement.node_zones.is_empty()
-    {
+    let machines: BTreeSet<_> = full.overview.nodes.iter().map(|node| &node.machine).collect();
+    if machines.len() == 1 && !machines.contains(&None) && full.placement.node_zones.is_empty() {
         "all nodes run on one machine, so moving leaders gains nothing"
     } else {
         "no transfer to an eligible voter would improve the balance"

@@ -211,7 +211,7 @@ fn ready(report: &Report) -> usize {
     report.nodes.iter().filter(|node| is_ready(node)).count()
 }
 
-/// Uses the node's own report. Older releases relay none, and then a reachable node is ready.
+/// Uses the node's own report. If none has arrived, a node that others reach counts as ready.
 fn is_ready(node: &NodeHealth) -> bool {
     node.ready.unwrap_or(node.reachable)
 }

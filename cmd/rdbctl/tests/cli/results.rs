@@ -51,10 +51,10 @@ fn a_connection_error_names_the_address() {
 }
 
 #[test]
-fn a_node_without_the_route_gets_advice_for_the_upgrade() {
-    let node = node("404 Not Found", "rdb-served-by: old\r\n", "no such path");
+fn a_path_that_no_route_matches_fails_without_retries() {
+    let node = node("404 Not Found", "rdb-served-by: n1\r\n", "no such path");
     let (code, _, err) = ran(&["get", "c", "k", "--timeout", "2m", "-e", &node], b"");
-    assert!(code == 6 && err.contains("--endpoints to an upgraded node"), "{code}: {err}");
+    assert!(code == 2 && err.contains("no such path"), "{code}: {err}");
 }
 
 #[test]

@@ -8,7 +8,6 @@ use api::ClusterId;
 use archive::{Destination, Location, Recipient, S3Options};
 use clap::Args;
 use client::Client;
-use client::status::Diagnostics;
 
 use crate::error::{CommandError, usage};
 use crate::output;
@@ -98,13 +97,7 @@ async fn any_node_encrypts(client: &Client) -> bool {
     let relayed = client.relayed_statuses().await;
     if relayed.is_empty() {
         // The endpoints may be waiting for a node that hangs.
-        return client.diagnose().await.iter().any(|(_, node)| encrypts(node));
+        return client.diagnose().await.iter().any(|(_, node)| node.encrypts_backups);
     }
-    relayed.iter().any(|(_, node)| encrypts(node))
-}
-
-/// Release 0.4.0 does not report the setting, but its last backup shows it.
-fn encrypts(node: &Diagnostics) -> bool {
-    let last = node.backups.as_ref().and_then(|backups| backups.last.as_ref());
-    node.encrypts_backups || last.is_some_and(|last| last.encrypted)
+    relayed.iter().any(|(_, node)| node.encrypts_backups)
 }

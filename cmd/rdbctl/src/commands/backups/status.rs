@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::commands::status::screen::problem_list;
 use crate::context::Connection;
-use crate::error::{CommandError, failed, read_error};
+use crate::error::{CommandError, read_error};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::Output;
@@ -31,12 +31,7 @@ nodes disagree on retention or encryption, or if no reachable node takes backups
 pub(crate) struct StatusArgs;
 
 pub(super) async fn run(connection: &Connection) -> Result<Output, CommandError> {
-    let backups = connection.client.backups().await.map_err(|error| match error {
-        client::Error::Rejected { status: 405, .. } => {
-            failed("the node's release has no scheduled backups", "upgrade it to 0.4 or later")
-        }
-        other => read_error(other),
-    })?;
+    let backups = connection.client.backups().await.map_err(read_error)?;
     let needs_operator = |node: &NodeBackups| node.lacks_space || !node.conflicts.is_empty();
     let is_unhealthy =
         backups.overdue || backups.is_empty() || backups.nodes.iter().any(needs_operator);

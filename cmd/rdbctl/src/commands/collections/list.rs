@@ -14,30 +14,22 @@ use crate::table::{Table, or_dash};
 const CONCURRENT_REQUESTS: usize = 8;
 
 pub(super) async fn run(client: &Client, format: OutputFormat) -> Result<String, Error> {
-    if format == OutputFormat::Table {
-        match client.collections().await {
-            Ok(collections) => return Ok(table(client, &collections).await),
-            // Releases before 0.3.0 list only the names.
-            Err(error) if error.code() == Some("upgrade_pending") => {}
-            Err(error) => return Err(error),
+    let text = match format {
+        OutputFormat::Table => table(client, &client.collections().await?).await,
+        OutputFormat::Plain => {
+            let mut table = Table::new(["COLLECTION"]);
+            for name in client.list_collections().await? {
+                table.add_bytes([&name]);
+            }
+            table.plain()
         }
-    }
-    Ok(only_names(&client.list_collections().await?, format))
-}
-
-fn only_names(names: &[String], format: OutputFormat) -> String {
-    let mut table = Table::new(["COLLECTION"]);
-    for name in names {
-        table.add_bytes([name]);
-    }
-    match format {
-        OutputFormat::Table => table.aligned(),
-        OutputFormat::Plain => table.plain(),
-        OutputFormat::Json => format!("{}\n", json!(names)),
+        OutputFormat::Json => format!("{}\n", json!(client.list_collections().await?)),
         OutputFormat::Ndjson => {
+            let names = client.list_collections().await?;
             names.iter().map(|name| format!("{}\n", json!({"collection": name}))).collect()
         }
-    }
+    };
+    Ok(text)
 }
 
 /// A collection has dashes for its sizes if its description is denied or late.
@@ -66,15 +58,5 @@ fn history(collection: &Collection) -> String {
     match collection.history {
         Some(_) => cli::size::approximate(collection.history_bytes),
         None => "off".to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_table_of_only_names_has_a_header() {
-        assert_eq!(only_names(&["c".to_owned()], OutputFormat::Table), "COLLECTION\nc\n");
     }
 }

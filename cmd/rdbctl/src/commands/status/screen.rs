@@ -183,15 +183,14 @@ pub(super) fn ready(node: &NodeHealth, format: OutputFormat) -> &'static str {
     match node.ready {
         Some(true) => "yes",
         Some(false) => "no",
-        // Scripts know this value from earlier releases.
+        // Scripts match on this value.
         None if format == OutputFormat::Plain => "not asked",
         None => "?",
     }
 }
 
-/// Formats a node's release. A status that names none comes from a release before 0.4.
 pub(super) fn release(node: &NodeHealth) -> String {
-    or_dash(node.release.as_deref().or(node.ready.map(|_| "<0.4")))
+    or_dash(node.release.as_deref())
 }
 
 pub(super) fn reachable(node: &NodeHealth) -> &'static str {

@@ -101,9 +101,9 @@ cluster c1: 3 nodes, 1 data groups, 1024 shards
 healthy; tolerates the loss of 1 more node
 
 NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
-a     1   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
-b     2   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      2
-c     3   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
+a     1   yes    yes        70.0 MiB  5.0 GiB  -        0      0
+b     2   yes    yes        70.0 MiB  5.0 GiB  -        0      2
+c     3   yes    yes        70.0 MiB  5.0 GiB  -        0      0
 
 GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
 0 (meta)  a       2     10         10       0       3 of 3    1.2 MiB  -
@@ -120,8 +120,8 @@ cluster c1: 3 nodes, 1 data groups, 1024 shards
 3 problems; tolerates no further loss
 
 NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1
-a     1   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
-b     2   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      0
+a     1   yes    yes        70.0 MiB  5.0 GiB  -        0      0
+b     2   yes    yes        70.0 MiB  5.0 GiB  -        0      0
 c     3   ?      no         -         -        -        ?      ?
 
 GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS  SIZE     SNAPSHOT
@@ -250,15 +250,15 @@ fn a_node_below_its_reserve_is_a_problem() {
 }
 
 #[test]
-fn sizes_that_an_older_node_omits_are_shown_as_dashes() {
-    let mut older = status("a", &NAMES, 9);
-    older.storage = None;
-    for group in &mut older.groups {
+fn sizes_that_a_node_omits_are_shown_as_dashes() {
+    let mut bare = status("a", &NAMES, 9);
+    bare.storage = None;
+    for group in &mut bare.groups {
         (group.state_bytes, group.snapshot) = (None, None);
     }
-    let text = shown(&[seen(older)], OutputFormat::Table);
+    let text = shown(&[seen(bare)], OutputFormat::Table);
     assert!(
-        text.contains("\na     1   yes    yes        -    -     <0.4     0      0\n"),
+        text.contains("\na     1   yes    yes        -    -     -        0      0\n"),
         "{text}"
     );
     assert!(text.contains("3 of 3    -     -\n"), "{text}");
@@ -409,7 +409,7 @@ NODE  ID  READY  REACHABLE  LOG       FREE     RELEASE  LAG 0  LAG 1  STATE
 a     1   ?      yes        -         -        -        ?      ?      active
 b     2   ?      yes        -         -        -        ?      ?      active
 c     3   ?      yes        -         -        -        ?      ?      active
-d     4   yes    yes        70.0 MiB  5.0 GiB  <0.4     0      -      spare
+d     4   yes    yes        70.0 MiB  5.0 GiB  -        0      -      spare
 
 GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     SNAPSHOT
 0 (meta)  a       2     9000       9000     0       3 of 3, 1 learner  2.0 MiB  -
@@ -515,7 +515,7 @@ fn diagnosed(offsets_ms: [i64; 2], elections: u32) -> Report {
     }
     diagnostics.recent_elections.insert(1, elections);
     diagnostics.controllers.insert("c".to_owned());
-    // The others run an older release.
+    // Only the first node reports diagnostics.
     let diagnostics = [diagnostics, Diagnostics::default(), Diagnostics::default()];
     let seen = NAMES.map(|me| knowing(me, &overview()));
     report::diagnosed(seen.into_iter().zip(diagnostics).collect())
