@@ -7,7 +7,7 @@
 //! the spools, and [`Client::release`] deletes them. These calls require the `admin` permission on
 //! `*` if access control is enabled. `rdbctl backup` uses them to write a backup file.
 
-pub use api::backup::{Backup, BackupId, Cut, Extension, Spool};
+pub use api::backup::{Backup, BackupId, Extension, Spool};
 pub use api::schedule::{Backups, NodeBackups, StoredBackup};
 use bytes::Bytes;
 use reqwest::Method;
@@ -45,18 +45,6 @@ impl Client {
             ..RestRequest::new("backup", Method::POST, &["backups"])
         })
         .await
-    }
-
-    /// Starts a backup like [`Self::start_backup`], but always in format 1, which release 0.2.0 can
-    /// restore.
-    ///
-    /// # Errors
-    ///
-    /// Fails unless every group has a majority. This call or a later [`Self::frames`] also fails,
-    /// with the code `backup_failed`, if the cluster has ordered collections, history settings,
-    /// TTLs or keys of more than 480 bytes.
-    pub async fn cut(&self) -> Result<Cut, Error> {
-        self.manage(RestRequest::new("backup", Method::POST, &["backups"])).await
     }
 
     /// Reads whole frames from a spool of the backup `id`, starting at the byte `offset`.

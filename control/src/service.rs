@@ -74,8 +74,8 @@ impl Admin for Control {
         Ok(self.node.request_snapshots()?)
     }
 
-    fn start_backup(&self, call: Call, format_max: u8) -> impl Response<Backup> {
-        self.take_cut(call, format_max)
+    fn start_backup(&self, call: Call) -> impl Response<Backup> {
+        self.take_cut(call)
     }
 
     fn read_backup(&self, id: BackupId, spool: Spool, offset: u64) -> impl Response<Bytes> {

@@ -94,7 +94,7 @@ backend! {
         fn finish_upgrade(call: Call, dry_run: bool) -> Served<FinishedUpgrade>;
         fn map(call: Call, number: Option<u64>) -> Served<Map>;
         fn moves(call: Call) -> Served<Moves>;
-        fn start_backup(call: Call, format_max: u8) -> Served<Backup>;
+        fn start_backup(call: Call) -> Served<Backup>;
         fn read_backup(id: BackupId, spool: Spool, offset: u64) -> Served<Bytes>;
         fn release_backup(id: BackupId) -> ();
         fn change_auth(call: Call, change: Change) -> Served<Changed>;

@@ -77,15 +77,6 @@ pub struct Collection {
     pub indexed: bool,
 }
 
-/// The state of the whole cluster at one instant.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cut {
-    /// The state of the meta group.
-    pub manifest: Manifest,
-    /// Where the frames of each data group can be read.
-    pub spools: Vec<Spool>,
-}
-
 /// A started backup: the state of the whole cluster at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Cut"))]

@@ -35,8 +35,7 @@ pub trait Admin {
     fn request_snapshots(&self) -> Result<SnapshotRequested, RequestError>;
 
     /// Starts a backup: captures the state of all groups at one instant, and spools it to disk.
-    /// It fails if the cluster holds anything that needs a format above `format_max`.
-    fn start_backup(&self, call: Call, format_max: u8) -> impl Response<Backup>;
+    fn start_backup(&self, call: Call) -> impl Response<Backup>;
 
     /// Reads whole frames of a spool from byte `offset`. The result is empty if they have not been
     /// written yet.

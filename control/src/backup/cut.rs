@@ -21,14 +21,14 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use api::backup::{Backup, BackupId, Extension, Spool};
+use api::backup::{Backup, BackupId, Spool};
 use api::limits::{BACKUP_HOLD_MAX, SHARDS};
 use api::service::{Call, RequestError};
 use api::wire::peer;
 use api::wire::peer::cut_request::Step;
-use api::{GroupId, NodeId, ShardSet, version};
+use api::{GroupId, NodeId, ShardSet};
 
-use super::{NEEDS_FORMAT_2, client, leader, spool, unavailable};
+use super::{client, leader, spool, unavailable};
 use crate::Control;
 use raft::group::view::Cluster;
 use raft::node::Node;
@@ -78,19 +78,14 @@ struct Attempt<'a> {
 
 impl Control {
     /// Attempts a cut until one succeeds or the call times out.
-    pub(crate) async fn take_cut(
-        &self,
-        call: Call,
-        format_max: u8,
-    ) -> Result<Backup, RequestError> {
+    pub(crate) async fn take_cut(&self, call: Call) -> Result<Backup, RequestError> {
         let cluster = self.node.cluster()?;
         let deadline = Instant::now() + call.timeout;
-        cluster.check_supported(version::BACKUPS)?;
         self.router.catch_up_with_meta(&cluster, Call::within(call.timeout)).await?;
 
         let mut failure = retryable_error("timed out");
         while Instant::now() < deadline {
-            match tokio::time::timeout_at(deadline, self.try_cut(&cluster, format_max)).await {
+            match tokio::time::timeout_at(deadline, self.try_cut(&cluster)).await {
                 Ok(Ok(cut)) => {
                     let by = call.actor.as_ref().map(|actor| &actor.principal);
                     tracing::info!(backup = %cut.manifest.id, by, "started a backup");
@@ -110,7 +105,7 @@ impl Control {
         Err(failure)
     }
 
-    async fn try_cut(&self, cluster: &Cluster, format_max: u8) -> Result<Backup, RequestError> {
+    async fn try_cut(&self, cluster: &Cluster) -> Result<Backup, RequestError> {
         let groups = cluster.meta()?.groups.clone();
         if groups.is_empty() {
             return Err(RequestError::NoGroups);
@@ -146,18 +141,12 @@ impl Control {
             return Err(retryable_error("groups are being added or removed"));
         }
 
-        let extension = meta.backup_extension();
-        let extended = format_max >= 2 && meta.topology.cluster_version >= version::COORDINATION;
-        if !extended && extension != Extension::default() {
-            let why = NEEDS_FORMAT_2.to_owned();
-            return Err(RequestError::BackupFailed { why, retryable: false });
-        }
-
         let selection = |gid| peer::CutRequest {
             shards: owners.get(&gid).map(ToString::to_string),
             next_collection: meta.next_collection.0,
             dropped: meta.drops.keys().map(|id| id.0).collect(),
-            extended,
+            // Without this, a leader of 0.6.0 would copy only what fits format 1.
+            extended: true,
             ..peer::CutRequest::default()
         };
         if let Err(failure) = attempt.all(Step::Copy, selection).await {
@@ -167,7 +156,7 @@ impl Control {
 
         let spools = attempt.leaders.iter().map(|(gid, node)| Spool { group: gid.0, node: node.0 });
         let manifest = meta.manifest(id, cluster.group(GroupId::META)?.clock_ms());
-        Ok(Backup::new(manifest, extended.then_some(extension), spools.collect()))
+        Ok(Backup::new(manifest, Some(meta.backup_extension()), spools.collect()))
     }
 
     /// Reads the frames of a spool from `offset`, on the node that holds the spool.

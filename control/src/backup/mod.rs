@@ -34,11 +34,6 @@ use raft::transport::peers::{MESSAGE_BYTES_MAX, Peer};
 /// How long a release waits for the other nodes. A node that misses it lets its spools expire.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a backup fails whose client can write only format 1.
-const NEEDS_FORMAT_2: &str = "the cluster has used ordered collections, history settings, TTLs, \
-                              long keys, quotas or users, which need backup format 2; take the \
-                              backup with a newer rdbctl or client library";
-
 /// Serves the backup and restore requests of other nodes.
 pub(crate) struct BackupService {
     pub(crate) spools: Arc<Spools>,

@@ -132,6 +132,11 @@ pub(super) async fn take_step(
         }
         Step::Copy => {
             let held = views.lock().remove(&key).ok_or_else(timed_out)?;
+            // The frames have format 2, so a file of format 1 with them could not be restored.
+            if !request.extended {
+                return Err(Status::invalid_argument("send POST /v1/backups?format=2"));
+            }
+
             let shards = request.shards.map(|list| list.parse()).transpose();
             let selection = Selection {
                 shards: shards.map_err(unavailable)?.unwrap_or_default(),
@@ -139,7 +144,7 @@ pub(super) async fn take_step(
                 dropped: request.dropped.into_iter().map(CollectionId).collect(),
             };
             let export = CheckedExport::new(&group.store, &held.view, selection);
-            let encoder = BackupEncoder { view: held.view, export, extended: request.extended };
+            let encoder = BackupEncoder { view: held.view, export };
             start(spools, &group, key, Box::new(encoder), None).await
         }
     }

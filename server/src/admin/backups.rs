@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use api::backup::{BackupId, Spool};
+use api::backup::{BackupId, FORMAT, Spool};
 use axum::http::StatusCode;
 
 use crate::auth::Need;
@@ -17,19 +17,25 @@ use crate::request::Request;
 
 /// A parsed backup request.
 enum BackupAction {
-    /// Takes a cut for a client that can write backup formats up to this one.
-    Cut(u8),
+    Cut,
     Read(BackupId, Spool, u64),
     Release(BackupId),
 }
 
 /// Handles `POST /v1/backups`.
 pub(crate) async fn cut(request: Request<'_>) -> Result<Reply, HttpError> {
-    let format = request.query(&["format"])?.number("format")?.unwrap_or(1);
-    let format = u8::try_from(format).ok().filter(|format| *format > 0);
-    let format =
-        format.ok_or_else(|| HttpError::bad_request("format must be between 1 and 255"))?;
-    run(request, BackupAction::Cut(format)).await
+    // The newest format that the client can write. It has no default, because a client that does
+    // not know of `extension` would silently leave it out of its file.
+    let format = request.query(&["format"])?.number("format")?;
+    let format = format.and_then(|format| u8::try_from(format).ok());
+    if format.is_none_or(|format| format < FORMAT) {
+        return Err(HttpError::bad_request(
+            "format must be between 2 and 255: send POST /v1/backups?format=2, and store the \
+             response's extension with its manifest",
+        ));
+    }
+
+    run(request, BackupAction::Cut).await
 }
 
 /// Handles `GET /v1/backups/ID`.
@@ -58,8 +64,8 @@ async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, Ht
     let timeout = call.timeout;
     let read = async move {
         let read = match action {
-            BackupAction::Cut(format_max) => {
-                service.start_backup(call, format_max).await.map(|backup| Reply::json(&backup))
+            BackupAction::Cut => {
+                service.start_backup(call).await.map(|backup| Reply::json(&backup))
             }
             BackupAction::Read(id, spool, offset) => {
                 let frames = service.read_backup(id, spool, offset).await;

@@ -8,6 +8,7 @@
 
 mod activity;
 mod auth;
+mod backups;
 mod clock;
 mod cluster;
 mod command;

@@ -250,7 +250,7 @@ async fn unread_backups_block_no_write_and_end_with_their_node() {
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&cluster, 100);
     let library = cluster.library();
-    let cuts = [library.cut().await.unwrap(), library.cut().await.unwrap()];
+    let cuts = [library.start_backup().await.unwrap(), library.start_backup().await.unwrap()];
     fill(&cluster, 200);
     cluster.node(0).kill();
     cluster.node(0).start_ready(WAIT_MAX).await;

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::backup::{Backup, FORMAT};
+use api::backup::Backup;
 use api::service::{Admin, Call, RequestError};
 use backup::{Summary, Writer};
 use control::Control;
@@ -58,7 +58,7 @@ impl Backups {
 
 /// Takes a backup as `rdbctl backup` does, and discards its bytes.
 pub(crate) async fn take(control: Arc<Control>) -> Taken {
-    let cut = control.start_backup(Call::within(CUT_TIMEOUT), FORMAT).await?;
+    let cut = control.start_backup(Call::within(CUT_TIMEOUT)).await?;
     let taken = read(&control, &cut).await;
     control.release_backup(cut.manifest.id).await;
     taken

@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use api::backup::{Cut, Spool};
+use api::backup::{Backup, Extension, Manifest, Spool};
 
 use crate::cluster::interrupt;
 use crate::process::{command, responding};
@@ -19,7 +19,8 @@ fn an_interrupted_backup_is_released_and_does_not_flush_into_a_full_pipe() {
     let (sender, requests) = sync_channel(1);
     let node = responding("200 OK", "", move |request| {
         let _test_is_over = sender.send(request.split(' ').next().unwrap().to_owned());
-        let cut = Cut { spools: vec![Spool { group: 1, node: 1 }], ..Cut::default() };
+        let spools = vec![Spool { group: 1, node: 1 }];
+        let cut = Backup::new(Manifest::default(), Some(Extension::default()), spools);
         if request.starts_with("POST") { serde_json::to_string(&cut).unwrap() } else { "".into() }
     });
     let wait_for = |method| while requests.recv_timeout(WAIT_MAX).unwrap() != method {};

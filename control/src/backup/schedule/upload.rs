@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use api::backup::{Backup, BackupId, FORMAT, Spool};
+use api::backup::{Backup, BackupId, Spool};
 use api::limits::REQUEST_TIMEOUT_MAX;
 use api::service::{Call, RequestError};
 use archive::{Destination, NewBackup, StoreOptions, Stored};
@@ -33,7 +33,7 @@ pub(super) async fn run(
     options: &StoreOptions,
     stop: &CancellationToken,
 ) -> Result<Stored, ScheduleError> {
-    let cut = Box::pin(control.take_cut(Call::within(REQUEST_TIMEOUT_MAX), FORMAT)).await?;
+    let cut = Box::pin(control.take_cut(Call::within(REQUEST_TIMEOUT_MAX))).await?;
     let written = Box::pin(write(control, &cut, to, options, stop)).await;
     release(&control.spools, cut.manifest.id).await;
     Ok(Box::pin(written?.finish(|_| ())).await?)

@@ -6,12 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::sleep;
 
-use api::backup::{LAST_FRAME, fits_format_1, frame};
+use api::backup::{LAST_FRAME, frame};
 use disk::Fault;
 use state::{Store, View};
 
 use super::export::CheckedExport;
-use crate::backup::NEEDS_FORMAT_2;
 
 /// A read stops adding frames once it has this many bytes.
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -60,8 +59,6 @@ async fn report_damage(store: Store, fault: Box<Fault>) {
 pub(super) struct BackupEncoder {
     pub(super) view: View,
     pub(super) export: CheckedExport,
-    /// Whether the backup has format 2. If not, a part that needs that format is an error.
-    pub(super) extended: bool,
 }
 
 impl Encoder for BackupEncoder {
@@ -72,9 +69,6 @@ impl Encoder for BackupEncoder {
                 frames.extend(LAST_FRAME);
                 return Ok(Chunk { frames: frames.into(), is_last: true });
             };
-            if !self.extended && !fits_format_1(&part) {
-                return Err(NEEDS_FORMAT_2.into());
-            }
             frames.extend_from_slice(&frame(&part));
             // Only the final parts are cheap. Any other has read many rows, even if it kept none.
             if part.end.is_none() || frames.len() >= READ_BYTES {

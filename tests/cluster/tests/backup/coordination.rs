@@ -144,26 +144,3 @@ async fn ttls_settings_and_leases_are_restored_and_no_token_is_issued_twice() {
     let second = lock(&Cluster::start_with(options()).await, "next").await;
     assert!(second > first, "{second} follows {first}");
 }
-
-/// `Client::cut` sends what release 0.2.0 sends.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_format_1_gets_a_whole_backup_or_an_error_that_says_why() {
-    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
-    let library = cluster.library();
-    let download = async || {
-        let (cut, mut frames) = (library.cut().await?, Vec::new());
-        while !frames.ends_with(&api::backup::LAST_FRAME) {
-            frames
-                .extend(library.frames(cut.manifest.id, cut.spools[0], frames.len() as u64).await?);
-        }
-        library.release(cut.manifest.id).await
-    };
-    ok(&cluster, "PUT", "/v1/kv/cache/k", "v").await;
-    download().await.unwrap();
-    ok(&cluster, "PUT", &format!("/v1/kv/cache/k?ttl_ms={HOUR_MS}"), "v").await;
-    let of_rows = download().await.unwrap_err();
-    ok(&cluster, "PUT", "/v1/collections/jobs", r#"{"layout": "ordered"}"#).await;
-    for error in [of_rows, library.cut().await.unwrap_err()] {
-        assert!(error.to_string().contains("need backup format 2"), "{error}");
-    }
-}

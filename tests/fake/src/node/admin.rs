@@ -97,7 +97,7 @@ impl Admin for Fake {
         Ok(SnapshotRequested { node, groups: groups.iter().map(goal).collect() })
     }
 
-    async fn start_backup(&self, _: Call, _: u8) -> Result<api::backup::Backup, RequestError> {
+    async fn start_backup(&self, _: Call) -> Result<api::backup::Backup, RequestError> {
         Err(RequestError::NoGroups)
     }
 

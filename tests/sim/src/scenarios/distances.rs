@@ -192,8 +192,7 @@ fn backup(scene: &mut Scene<'_, '_>) -> Checked {
     for n in 0..scene.size() {
         scene.pass(Duration::from_secs(1))?;
         let call = client_call(scene);
-        let format = api::backup::FORMAT;
-        let cut = scene.call(n, async move |it| it.start_backup(call, format).await)??;
+        let cut = scene.call(n, async move |it| it.start_backup(call).await)??;
         // A spool that was read to its end no longer counts as a running backup.
         for spool in cut.spools {
             let (id, mut offset) = (cut.manifest.id, 0);
