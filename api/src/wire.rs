@@ -118,9 +118,6 @@ mod generated {
     pub mod kv {
         tonic::include_proto!("rdb.v1");
 
-        /// The path prefix of the methods of `Kv`.
-        pub const PATH: &str = "/rdb.v1.Kv/";
-
         /// The path prefix of the methods of all its services.
         pub const PACKAGE_PATH: &str = "/rdb.v1.";
 

@@ -30,7 +30,7 @@
 //! # Scope
 //!
 //! The gateway neither parses nor validates requests. It uses the path only to choose the format of
-//! its own errors, and to recognize gRPC calls and routes that older nodes handle differently.
+//! its own errors, and to recognize gRPC calls, etcd's API and watches.
 //! It buffers whole responses, so it rejects watches. The proxy sends those directly to the nodes.
 
 mod avoidance;

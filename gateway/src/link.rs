@@ -95,7 +95,7 @@ pub(crate) enum Health {
 #[derive(Debug)]
 struct Session {
     connection: SendRequest<Body>,
-    /// `None` if the stream could not be opened, as with a node of an older release.
+    /// `None` if the node does not accept the gateway's certificate as that of a proxy.
     stream: Option<Stream>,
 }
 
@@ -168,8 +168,8 @@ impl NodeLink {
     ) -> Attempt {
         let session = self.session.lock().clone();
         let Some(session) = session else { return Attempt::Unsent };
-        // An older node would apply a repeated gRPC call twice.
-        let cannot_dedup = pending.is_grpc() && !session.takes_calls();
+        // A node accepts request ids only from a proxy, so it would apply a repeated call twice.
+        let cannot_dedup = pending.is_grpc() && session.stream.is_none();
         if cannot_dedup && pending.is_repeat() {
             return Attempt::Unsent;
         }
@@ -180,7 +180,7 @@ impl NodeLink {
             || can_resend && self.health() == Some(Health::Stalled) && another_serves();
         let exchange = async {
             match (&session.stream, pending.stream_message()) {
-                (Some(stream), Some(request)) if !cannot_dedup => stream.send(request).await,
+                (Some(stream), Some(request)) => stream.send(request).await,
                 // Boxed, so that this rare path does not enlarge every request's future.
                 _ => Box::pin(self.send_alone(session.connection.clone(), pending)).await,
             }
@@ -199,7 +199,7 @@ impl NodeLink {
     }
 
     /// Sends the request on its own stream, from its own task. Otherwise every client that
-    /// hangs up would reset a stream, and older nodes treat a few resets as an attack.
+    /// hangs up would reset a stream, and many resets end the connection that all clients share.
     async fn send_alone(
         &self,
         mut connection: SendRequest<Body>,
@@ -313,13 +313,6 @@ impl NodeLink {
     }
 }
 
-impl Session {
-    /// Whether the node deduplicates gRPC calls by their ids.
-    fn takes_calls(&self) -> bool {
-        self.stream.as_ref().is_some_and(Stream::takes_calls)
-    }
-}
-
 /// Waits for an exchange until it ends, times out or is abandoned.
 async fn wait(
     mut exchange: impl Future<Output = Attempt> + Unpin,
@@ -351,8 +344,8 @@ async fn check(mut connection: SendRequest<Body>) -> (Health, Option<u64>) {
     (health, time_ms(headers))
 }
 
-/// Returns the time by which the node checks the age of requests. For releases up to 0.5.0, that is
-/// their own clock, of which the date tells the seconds.
+/// Returns the time by which the node checks the age of requests. A node that does not send it
+/// uses its own clock, of which the date tells the seconds.
 fn time_ms(response: &HeaderMap) -> Option<u64> {
     if let Some(time) = response.get(TIME) {
         return time.to_str().ok()?.parse().ok();
@@ -367,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_release_tells_the_time_by_its_date() {
+    fn the_date_tells_the_time_of_a_node_that_sends_no_other() {
         let mut response = HeaderMap::new();
         response.insert(DATE, "Thu, 01 Jan 1970 00:00:07 GMT".try_into().unwrap());
         assert_eq!(time_ms(&response), Some(7_000));

@@ -8,8 +8,8 @@ use api::wire::error::Format;
 use api::wire::headers::STALLED;
 use api::wire::{etcd, is_endless};
 use certificates::Reloading;
+use hyper::Request;
 use hyper::header::HeaderName;
-use hyper::{Request, StatusCode};
 use linger::Arriving;
 use runtime::budget::MemoryBudget;
 use rustls::ClientConfig;
@@ -48,9 +48,6 @@ const NODE_SPECIFIC: [ErrorCode; 4] =
 /// The codes with which a node fails a request after waiting.
 const STUCK: [ErrorCode; 4] =
     [ErrorCode::NoLeader, ErrorCode::Timeout, ErrorCode::OutcomeUnknown, ErrorCode::ShardMoving];
-
-/// The gRPC status for a method that a known service lacks.
-const GRPC_UNIMPLEMENTED: &str = "12";
 
 /// Forwards requests to the nodes.
 #[derive(Debug)]
@@ -91,21 +88,9 @@ impl Relay {
         // The result to return if no later attempt succeeds.
         let mut last = Err(error::UNREACHABLE);
         let mut losses = 0;
-        let mut unrouted = 0;
 
         while pending.can_be_sent() {
             match self.attempt(pending, &mut index).await {
-                // During an upgrade, another node may have the route.
-                Attempt::Response(response) if lacks_route(&response) && pending.is_new_route() => {
-                    // That response would hide that an earlier attempt may have run.
-                    if losses == 0 {
-                        last = Ok(response);
-                    }
-                    unrouted += 1;
-                    if unrouted >= self.nodes.count() {
-                        break;
-                    }
-                }
                 // Without a better node, a retry would only double the client's wait.
                 Attempt::Response(response) if is_stuck(&response) && self.nodes.any_serves() => {
                     if response.headers().get(error::APPLIED).is_none_or(|applied| applied != "no")
@@ -175,15 +160,6 @@ fn reason_to_avoid(attempt: &Attempt, took: Duration) -> Option<&'static str> {
         }
         Attempt::Response(_) | Attempt::TooLong { .. } | Attempt::Unsent => None,
     }
-}
-
-/// Whether the node does not have the route or the gRPC method. A 404 from an existing route has
-/// an error code.
-fn lacks_route(response: &HttpResponse) -> bool {
-    let headers = response.headers();
-    let has_code = ERRORS.into_iter().any(|error| headers.contains_key(error));
-    (response.status() == StatusCode::NOT_FOUND && !has_code)
-        || headers.get("grpc-status").is_some_and(|status| status == GRPC_UNIMPLEMENTED)
 }
 
 /// Whether the request failed because its node is stalled.

@@ -5,8 +5,6 @@
 //!
 //! A short body is buffered. A long one is streamed, and cannot be sent again once a node has
 //! begun to read it.
-//!
-//! gRPC calls are handled the same way, except that nodes of older releases ignore their ids.
 
 use std::time::Duration;
 
@@ -104,43 +102,6 @@ impl PendingRequest {
     /// Whether the request is a gRPC call.
     pub(crate) fn is_grpc(&self) -> bool {
         is_grpc(&self.uri)
-    }
-
-    /// Whether the request is for a route that nodes of older releases do not have.
-    pub(crate) fn is_new_route(&self) -> bool {
-        let path = self.uri.path();
-        let route = path.strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
-        let is_dialect = matches!(path, "/" | "/put" | "/get" | "/delete")
-            || ["/v0/", dkv::PATH].iter().any(|start| path.starts_with(start));
-        let is_new_call = match path.strip_prefix(kv::PATH) {
-            Some(method) => matches!(method, "Txn" | "Count"),
-            None => path.starts_with(kv::PACKAGE_PATH),
-        };
-
-        is_dialect
-            || is_new_call
-            || path.split('/').nth(1) == Some("console")
-            || etcd::is_route(path)
-            || matches!(
-                route.unwrap_or_default(),
-                "cluster"
-                    | "health"
-                    | "stats"
-                    | "nodes"
-                    | "groups"
-                    | "shards"
-                    | "leaders"
-                    | "map"
-                    | "moves"
-                    | "auth"
-                    | "kv"
-                    | "collections"
-                    | "txn"
-                    | "leases"
-                    | "locks"
-                    | "backups"
-                    | "openapi.json"
-            )
     }
 
     /// Marks the request as a retry of an attempt that a node may have executed, or still may.

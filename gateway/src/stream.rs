@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::wire::gateway::node_client::NodeClient;
 use api::wire::gateway::{Answer as Chunk, Request};
-use api::wire::headers::{MANY, PROXY_REQUEST, TAKES_CALLS};
+use api::wire::headers::{MANY, PROXY_REQUEST};
 use hyper::Uri;
 use hyper::client::conn::http2::SendRequest;
 use hyper::header::HeaderValue;
@@ -31,7 +31,6 @@ const REQUESTS_WAITING: usize = 256;
 pub(crate) struct Stream {
     outbox: mpsc::Sender<Request>,
     open: Arc<InFlight>,
-    takes_calls: bool,
 }
 
 /// The requests that are waiting for a response.
@@ -67,16 +66,10 @@ impl Stream {
         // Nodes limit the size of their responses, and the memory budget limits it here.
         let mut node = node.max_decoding_message_size(usize::MAX);
         let responses = node.relay(requests).await?;
-        let takes_calls = responses.metadata().as_ref().contains_key(TAKES_CALLS);
 
         let open = Arc::new(InFlight::default());
         tokio::spawn(read(responses.into_inner(), Arc::clone(&open), budget));
-        Ok(Self { outbox, open, takes_calls })
-    }
-
-    /// Whether the node accepts gRPC calls on this stream. Nodes of older releases do not.
-    pub(crate) fn takes_calls(&self) -> bool {
-        self.takes_calls
+        Ok(Self { outbox, open })
     }
 
     /// Whether the stream has ended, so that no more responses will arrive.

@@ -38,7 +38,7 @@ pub const FORWARDED_CHAIN: HeaderName = HeaderName::from_static("x-forwarded-cli
 /// The one-time code with which the operator enables auth.
 pub const ADMIN_CODE: HeaderName = HeaderName::from_static(crate::auth::ADMIN_CODE_HEADER);
 
-/// Tells the gateway that this node accepts gRPC calls on its stream and deduplicates them.
+/// Says that this node deduplicates gRPC calls. Without it, the gateway of 0.6.0 retries none.
 pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 
 /// Present in every response of a node that fails requests which another node may serve.

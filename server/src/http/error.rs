@@ -156,6 +156,8 @@ impl HttpError {
         let (media_type, body) = format.render(&self.problem(), grpc_code(self));
         let mut reply = Reply::new(media_type, body).status(self.status);
         reply.code = self.code.as_str();
+        // Even a 404 needs these headers: without them, the Rust client and the gateway of 0.6.0
+        // conclude that the node lacks the route.
         let mut reply = reply
             .with(header::APPLIED, self.applied_text())
             .with(header::ERROR, self.code.as_str());

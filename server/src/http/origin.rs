@@ -62,8 +62,8 @@ impl Origin {
             return Self::Allowed(value.clone());
         }
         match host(caller, request) {
-            Some(host) if !is_of(origin, host) => Self::Foreign,
-            _ => Self::Same,
+            Some(host) if is_of(origin, host) => Self::Same,
+            _ => Self::Foreign,
         }
     }
 
@@ -112,16 +112,16 @@ impl Origin {
     }
 }
 
-/// The host that the client requested. `None` if the gateway of release 0.1.0 has replaced it.
+/// The host that the client requested. The gateway moves it from `Host` to its own header.
 fn host<'r, B>(caller: &Caller, request: &'r Request<B>) -> Option<&'r str> {
     let headers = request.headers();
     if caller.is_proxy && [PROXY_HOST, PROXY_REQUEST].iter().any(|name| headers.contains_key(name))
     {
-        return headers.get(PROXY_HOST).map(|host| host.to_str().unwrap_or_default());
+        return headers.get(PROXY_HOST)?.to_str().ok();
     }
     let named = headers.get(HOST).and_then(|host| host.to_str().ok());
     let authority = request.uri().authority().map(|authority| authority.as_str());
-    Some(authority.or(named).unwrap_or_default())
+    authority.or(named)
 }
 
 /// Whether a page of `origin` came from `host`.
@@ -191,9 +191,14 @@ mod tests {
     fn a_request_that_bypasses_the_gateway_keeps_its_host() {
         assert!(is_taken(PROXY, &[("host", "db"), ("origin", "https://db")], &[]));
         assert!(!is_taken(PROXY, &[("host", "db"), ("origin", "https://other")], &[]));
-        let old_gateway =
-            [("host", "node"), ("rdb-proxy-request", "1-a"), ("origin", "https://db")];
-        assert!(is_taken(PROXY, &old_gateway, &[]));
+    }
+
+    #[test]
+    fn a_page_may_not_write_if_the_requested_host_is_missing() {
+        let relayed = [("host", "db"), ("rdb-proxy-request", "1-a"), ("origin", "https://db")];
+        assert!(!is_taken(PROXY, &relayed, &[]));
+        assert!(is_taken(PROXY, &relayed, &["https://db"]));
+        assert!(!is_taken(DIRECT, &[("origin", "https://")], &[]));
     }
 
     #[test]

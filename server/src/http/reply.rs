@@ -152,8 +152,8 @@ impl Reply {
             .with_number(header::WRITES, row.lineage.map(|lineage| lineage.writes))
     }
 
-    /// Echoes the lifetime that a successful write requested. Older nodes ignore unknown fields, so
-    /// the echo tells a client that its request was understood.
+    /// Echoes the lifetime that a successful write requested. Without the echo, the Rust client of
+    /// 0.6.0 fails the write.
     pub(crate) fn echo(self, lifetime: Lifetime, result: &WriteResult) -> Self {
         match lifetime {
             _ if matches!(result, WriteResult::Mismatch { .. }) => self,

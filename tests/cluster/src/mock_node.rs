@@ -2,11 +2,10 @@
 
 use std::convert::Infallible;
 
-use api::wire::headers::TAKES_CALLS;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use server::relayed;
@@ -25,9 +24,9 @@ where
     serve_as(true, stream, handler).await;
 }
 
-/// Like [`serve`]. If `knows_calls` is false, acts as an earlier release, which does not accept
-/// request ids on gRPC calls.
-pub async fn serve_as<F, A>(knows_calls: bool, stream: TlsStream<TcpStream>, handler: F)
+/// Like [`serve`]. If `trusts_proxy` is false, rejects the gateway's stream, as a node without
+/// `https.client_ca` does.
+pub async fn serve_as<F, A>(trusts_proxy: bool, stream: TlsStream<TcpStream>, handler: F)
 where
     F: Fn(Request<Bytes>) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response<Full<Bytes>>> + Send + 'static,
@@ -37,11 +36,12 @@ where
         let (handler, relayed) = (handler.clone(), relayed.clone());
         async move {
             if request.uri().path() == relayed::PATH {
-                let mut responses = relayed.oneshot(request).await?;
-                if !knows_calls {
-                    responses.headers_mut().remove(TAKES_CALLS);
+                if trusts_proxy {
+                    return relayed.oneshot(request).await;
                 }
-                return Ok(responses);
+                let mut rejection = Response::new(Body::empty());
+                *rejection.status_mut() = StatusCode::NOT_FOUND;
+                return Ok(rejection);
             }
             let (head, body) = request.into_parts();
             let body = body.collect().await.unwrap_or_default().to_bytes();

@@ -52,9 +52,9 @@ impl Upstream {
         Self::start_as(authority, true).await
     }
 
-    /// Starts the listeners. If `knows_calls` is false, they act as an earlier release, which does
-    /// not accept request ids on gRPC calls.
-    pub async fn start_as(authority: &TestCa, knows_calls: bool) -> Self {
+    /// Starts the listeners. If `trusts_proxy` is false, they act as nodes without
+    /// `https.client_ca`, which ignore the gateway's request ids.
+    pub async fn start_as(authority: &TestCa, trusts_proxy: bool) -> Self {
         install_crypto();
         let (heads, mut listening, mut addresses) = (Heads::default(), JoinSet::new(), Vec::new());
         for node in 0..NODES {
@@ -69,7 +69,7 @@ impl Upstream {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
             addresses.push(listener.local_addr().expect("it is bound").to_string());
             let tls = Arc::new(config).into();
-            listening.spawn(listen(listener, tls, Arc::clone(&heads), knows_calls));
+            listening.spawn(listen(listener, tls, Arc::clone(&heads), trusts_proxy));
         }
         let addresses = addresses.try_into().expect("there are five");
         Self { addresses, heads, _listening: listening }
@@ -81,13 +81,13 @@ impl Upstream {
     }
 }
 
-async fn listen(listener: TcpListener, tls: TlsAcceptor, heads: Heads, knows_calls: bool) {
+async fn listen(listener: TcpListener, tls: TlsAcceptor, heads: Heads, trusts_proxy: bool) {
     let mut connections = JoinSet::new();
     while let Ok((tcp, _)) = listener.accept().await {
         let (tls, heads) = (tls.clone(), Arc::clone(&heads));
         connections.spawn(async move {
             if let Ok(stream) = tls.accept(tcp).await {
-                serve(stream, &heads, knows_calls).await;
+                serve(stream, &heads, trusts_proxy).await;
             }
         });
     }
@@ -101,13 +101,13 @@ struct Faults {
 }
 
 /// Serves a connection until it closes, or a request simulates the node's death.
-async fn serve(stream: TlsStream<TcpStream>, heads: &Heads, knows_calls: bool) {
+async fn serve(stream: TlsStream<TcpStream>, heads: &Heads, trusts_proxy: bool) {
     let faults = Arc::<Faults>::default();
     let heads = Arc::clone(heads);
     let shared = Arc::clone(&faults);
     let handler = move |request| respond(request, Arc::clone(&heads), Arc::clone(&shared));
     tokio::select! {
-        () = mock_node::serve_as(knows_calls, stream, handler) => {}
+        () = mock_node::serve_as(trusts_proxy, stream, handler) => {}
         () = faults.died.notified() => {}
     }
 }

@@ -25,10 +25,10 @@ async fn begin_before(
     folder: &Path,
     slot: &Slot,
     misplace: fn(&mut [String]),
-    knows_calls: bool,
+    trusts_proxy: bool,
 ) -> (Proxy, Upstream) {
     let issuer = TestCa::new(folder, "authority");
-    let upstream = Upstream::start_as(&issuer, knows_calls).await;
+    let upstream = Upstream::start_as(&issuer, trusts_proxy).await;
     let mut nodes = upstream.addresses.clone();
     misplace(&mut nodes);
     let certificate = issuer.issue("proxy", &proxy_leaf());
@@ -74,7 +74,7 @@ async fn gateway_retries_a_grpc_call_after_a_crash() {
 
 /// A retry would execute the call a second time.
 #[tokio::test(flavor = "multi_thread")]
-async fn gateway_does_not_retry_a_call_that_reached_an_earlier_release() {
+async fn gateway_does_not_retry_a_call_at_a_node_that_ignores_its_id() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin_before(folder.path(), &slot, |_| (), false).await;
