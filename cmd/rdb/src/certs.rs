@@ -31,8 +31,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("holder").required(true).multiple(true))]
 pub(crate) struct CertsArgs {
-    /// PEM file with the CA's certificate, which further trusted CAs may follow. It is copied to
-    /// ca.crt.
+    /// PEM file with the CA's certificate, which further trusted CAs may follow. They are copied
+    /// to ca.crt.
     #[arg(long, value_name = "FILE")]
     ca_cert: PathBuf,
     /// PEM file with the CA's private key.
@@ -104,7 +104,7 @@ fn issue(args: &CertsArgs) -> Result<(), Failure> {
     let out = &args.out;
     fs::create_dir_all(out).or_fault("create directory", out)?;
     let trusted_file = out.join("ca.crt");
-    let trusted_before = fs::read(&trusted_file).ok().filter(|_| args.renew);
+    let trusted_before = text::read_pem(&trusted_file).ok().filter(|_| args.renew);
 
     for (role, name) in [(ROLE_NODE, &args.node), (ROLE_ADMIN, &args.admin)] {
         let Some(name) = name else { continue };
@@ -120,7 +120,7 @@ fn issue(args: &CertsArgs) -> Result<(), Failure> {
         leaf::store(out, role, &key.serialize_pem(), &chain)?;
         output::progress(format_args!("issued {role}.crt for {name}"));
     }
-    Ok(disk::file::write_durably(&trusted_file, ca.bundle())?)
+    Ok(disk::file::write_durably(&trusted_file, ca.bundle().as_bytes())?)
 }
 
 fn parse_lifetime(text: &str) -> Result<Duration, String> {

@@ -30,7 +30,6 @@ mod syntax;
 pub mod value;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -146,7 +145,7 @@ pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
 
 fn read(path: PathBuf) -> Result<(PathBuf, String), Problems> {
     let absolute = std::path::absolute(&path);
-    match absolute.and_then(|absolute| Ok((fs::read_to_string(&absolute)?, absolute))) {
+    match absolute.and_then(|absolute| Ok((text::read(&absolute)?, absolute))) {
         Ok((text, absolute)) => Ok((absolute, text)),
         Err(error) => Err(Problems(vec![format!("cannot read {}: {error}", path.display())])),
     }

@@ -116,7 +116,7 @@ async fn follow(file: Option<PathBuf>, listed: watch::Sender<Vec<Node>>) -> Infa
 }
 
 fn read(file: &Path) -> Result<Vec<Node>, String> {
-    let text = fs::read_to_string(file).map_err(|error| error.to_string());
+    let text = text::read(file).map_err(|error| error.to_string());
     let nodes = text.and_then(|text| nodes(&text));
     nodes.map_err(|why| format!("--nodes-file {}: {why}", file.display()))
 }

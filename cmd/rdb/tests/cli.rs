@@ -209,6 +209,39 @@ fn shell(folder: &Path, line: &str) -> Output {
 }
 
 #[test]
+fn settings_in_utf_16_are_read_and_a_malformed_byte_is_located() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("node.toml");
+    let show = ["config", "show", "--config", text(&file)];
+    let settings = "[node]\nname = \"db1\"\n";
+    fs::write(&file, settings).unwrap();
+    let expected = stdout(&show);
+    assert!(expected.contains("db1"), "{expected}");
+
+    let marked = format!("\u{feff}{settings}");
+    let wide = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
+    fs::write(&file, wide).unwrap();
+    assert_eq!(stdout(&show), expected);
+
+    fs::write(&file, b"[node]\n# Z\xfcrich\n").unwrap();
+    let output = rdb(&show);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(error.contains("node.toml: line 2: the text is not valid UTF-8"), "{error}");
+}
+
+#[test]
+fn certs_reads_a_ca_with_a_byte_order_mark_and_writes_it_without() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = r"$RDB dev certs db1 --data-dir dev
+        for file in ca.crt ca.key; do printf '\357\273\277' | cat - dev/certs/$file >$file; done
+        $RDB certs --ca-cert ca.crt --ca-key ca.key --out out --node db2
+        cmp dev/certs/ca.crt out/ca.crt";
+    let output = shell(folder.path(), script);
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn certs_writes_nothing_with_an_unusable_ca() {
     let folder = tempfile::tempdir().unwrap();
     let setup = "$RDB dev certs db1 --data-dir dev; cp dev/certs/* .; cat ca.crt ca.key >both";

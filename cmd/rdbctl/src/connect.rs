@@ -1,7 +1,8 @@
 //! Builds the client from the global flags.
 
+use std::ffi::OsString;
 use std::path::Path;
-use std::{env, fs};
+use std::{env, io};
 
 use client::retry::Policy;
 use client::stream::Stream;
@@ -41,18 +42,21 @@ fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
     let mut builder = Client::builder().endpoints(&global.endpoints).timeout(global.timeout);
     if let Some(path) = &global.cacert {
         let hint = "set --cacert or RDBCTL_CACERT to the cluster's CA certificate";
-        builder = builder.ca_pem(read(path, hint)?);
+        builder = builder.ca_pem(read_pem(path, hint)?);
     }
     if let (Some(cert), Some(key)) = (&global.cert, &global.key) {
         let hint = "set --cert and --key, or RDBCTL_CERT and RDBCTL_KEY, to your client \
                     certificate and its private key";
-        builder = builder.identity_pem(read(cert, hint)?, read(key, hint)?);
+        builder = builder.identity_pem(read_pem(cert, hint)?, read_pem(key, hint)?);
     }
     if let Some(path) = &global.token_file {
         builder =
             builder.token(&secret(path, "set --token-file to a file that contains only a token")?);
     } else if let Some(token) = token_of_environment() {
-        builder = builder.token(&token);
+        let token = token.to_str().ok_or_else(|| {
+            usage(format!("{TOKEN_VARIABLE} is not valid UTF-8"), "set it to only a token")
+        })?;
+        builder = builder.token(token);
     }
     if global.insecure_skip_verify {
         output::note("warning: server certificates are not verified; do not send secrets");
@@ -65,15 +69,14 @@ fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
 }
 
 /// Returns the token in [`TOKEN_VARIABLE`]. A blank variable counts as unset.
-pub(crate) fn token_of_environment() -> Option<String> {
-    let token = env::var_os(TOKEN_VARIABLE)?.to_string_lossy().into_owned();
-    Some(token).filter(|token| !token.trim().is_empty())
+pub(crate) fn token_of_environment() -> Option<OsString> {
+    env::var_os(TOKEN_VARIABLE).filter(|token| token.to_str().map(str::trim) != Some(""))
 }
 
-/// Reads a file that contains one word, without the byte order mark and newline that editors add.
+/// Reads a file that contains one word, without the newline that editors add.
 pub(crate) fn secret(path: &Path, hint: &str) -> Result<String, CommandError> {
-    let text = String::from_utf8_lossy(&read(path, hint)?).into_owned();
-    let word = text.trim_start_matches('\u{feff}').trim();
+    let text = read_text(path, hint)?;
+    let word = text.trim();
     if word.is_empty() || !word.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(usage(format!("{} must contain exactly one ASCII word", path.display()), hint));
     }
@@ -94,9 +97,18 @@ fn trace_line(step: Step<'_>) -> String {
     }
 }
 
-/// Reads a file that a flag names.
-pub(crate) fn read(path: &Path, hint: &str) -> Result<Vec<u8>, CommandError> {
-    fs::read(path).map_err(|error| usage(format!("cannot read {}: {error}", path.display()), hint))
+/// Reads a text file that a flag names.
+pub(crate) fn read_text(path: &Path, hint: &str) -> Result<String, CommandError> {
+    text::read(path).map_err(|error| unreadable(path, &error, hint))
+}
+
+/// Reads a PEM file that a flag names.
+pub(crate) fn read_pem(path: &Path, hint: &str) -> Result<String, CommandError> {
+    text::read_pem(path).map_err(|error| unreadable(path, &error, hint))
+}
+
+fn unreadable(path: &Path, error: &io::Error, hint: &str) -> CommandError {
+    usage(format!("cannot read {}: {error}", path.display()), hint)
 }
 
 #[cfg(test)]
@@ -104,6 +116,18 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_token_file_is_decoded_or_rejected_without_being_quoted() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xff\xfea\0b\0\r\0\n\0").unwrap();
+        assert_eq!(secret(file.path(), "").unwrap(), "ab");
+
+        std::fs::write(&file, b"hush\xff").unwrap();
+        let cause = "line 1: the text is not valid UTF-8; save it as UTF-8";
+        let expected = format!("cannot read {}: {cause}", file.path().display());
+        assert_eq!(secret(file.path(), "").unwrap_err().message, expected);
+    }
 
     #[test]
     fn a_step_is_a_line() {

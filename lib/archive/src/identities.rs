@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::{DecryptError, Decryptor, Identity};
@@ -17,6 +17,8 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 /// The decrypted content of a backup file.
 pub type Input = Box<dyn BufRead + Send>;
+
+const IS_ENCRYPTED: &str = "the file is encrypted; decrypt it with `age -d` first";
 
 type PrivateKey = Arc<dyn Identity + Send + Sync>;
 
@@ -41,8 +43,7 @@ impl Identities {
             if has_private_key(&file.to_string_lossy()) && !file.exists() {
                 return Err(Error::invalid("an identity must be a file, not the key itself"));
             }
-            let text = secret_file::read(file).map_err(|error| error.to_string());
-            let parsed = text.and_then(|text| Self::parse(&text)).map_err(|reason| {
+            let parsed = Self::read(file).map_err(|reason| {
                 Error::new(ErrorKind::Identity, reason).during("read the identity", file.display())
             })?;
             keys.extend(parsed.0);
@@ -54,9 +55,19 @@ impl Identities {
         Self(vec![Arc::new(key)])
     }
 
+    fn read(file: &Path) -> Result<Self, String> {
+        let bytes = secret_file::read(file).map_err(|error| error.to_string())?;
+        // An encrypted file is binary, so decoding it would fail with a misleading message.
+        if bytes.starts_with(MAGIC.as_bytes()) {
+            return Err(IS_ENCRYPTED.to_owned());
+        }
+
+        Self::parse(&text::decode(&bytes).map_err(|error| error.to_string())?)
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        if text.starts_with(MAGIC) || text.starts_with("-----BEGIN AGE") {
-            return Err("the file is encrypted; decrypt it with `age -d` first".to_owned());
+        if text.starts_with("-----BEGIN AGE") {
+            return Err(IS_ENCRYPTED.to_owned());
         }
         let mut keys: Vec<PrivateKey> = Vec::new();
         for (number, line) in secret_file::lines(text) {

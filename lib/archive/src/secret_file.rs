@@ -7,8 +7,8 @@ use std::path::Path;
 /// Far more than any such file has. A backup that is passed by mistake is not read into memory.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Reads a file, a pipe or `-` as UTF-8, or in the encoding that its byte order mark names.
-pub(crate) fn read(path: &Path) -> io::Result<String> {
+/// Reads the bytes of a file, a pipe or `-`.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let input: Box<dyn Read> =
         if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut bytes = Vec::new();
@@ -16,7 +16,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     if bytes.len() as u64 > BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
+    Ok(bytes)
 }
 
 /// Returns the trimmed lines with their numbers, without empty lines and comments.

@@ -12,7 +12,7 @@ use crate::expiry::Expiry;
 use crate::trust;
 
 /// Marks a key with a passphrase: in the first line, or in the second in OpenSSL's own format.
-const ENCRYPTED: &[u8] = b"ENCRYPTED";
+const ENCRYPTED: &str = "ENCRYPTED";
 
 /// The paths of a certificate chain, its key and the trusted CAs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ fn chain_expiry(
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let pem = read_file(path)?;
-    let certificates = CertificateDer::pem_slice_iter(&pem)
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| not_pem(path, &error))?;
     if certificates.is_empty() {
@@ -115,14 +115,14 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Certif
 
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, CertificateError> {
     let pem = read_file(path)?;
-    if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
+    if pem.contains(ENCRYPTED) {
         let file = path.display();
         return Err(CertificateError(format!(
             "the key in {file} has a passphrase, which is not supported; remove it with \
              `openssl pkey -in {file} -out NEW`"
         )));
     }
-    PrivateKeyDer::from_pem_slice(&pem).map_err(|error| match error {
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| match error {
         pem::Error::NoItemsFound => CertificateError::for_file(
             path,
             "contains no private key (no `BEGIN ... PRIVATE KEY` block)",
@@ -131,8 +131,8 @@ fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, CertificateError> {
     })
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
-    std::fs::read(path)
+fn read_file(path: &Path) -> Result<String, CertificateError> {
+    text::read_pem(path)
         .map_err(|error| CertificateError(format!("cannot read {}: {error}", path.display())))
 }
 
@@ -190,6 +190,46 @@ mod tests {
         fs::write(&good.chain, "-----BEGIN CERTIFICATE-----\nAAAA\n").unwrap();
         let torn = read_error(&good);
         assert!(torn.ends_with("node.crt is not valid PEM: a block has no END line"), "{torn}");
+    }
+
+    #[test]
+    fn a_byte_order_mark_or_a_latin_1_comment_changes_no_credentials() {
+        let encodings: [fn(&str) -> Vec<u8>; 3] = [
+            |pem| format!("\u{feff}{pem}").into_bytes(),
+            |pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            |pem| [b"Bag Attributes\n    friendlyName: Z\xfcrich\n", pem.as_bytes()].concat(),
+        ];
+        for encode in encodings {
+            let folder = tempfile::tempdir().unwrap();
+            let files = made(&folder);
+            let clean = files.read().unwrap();
+
+            for path in [&files.chain, &files.key] {
+                fs::write(path, encode(&fs::read_to_string(path).unwrap())).unwrap();
+            }
+            let encoded = files.read().unwrap();
+
+            assert_eq!(encoded.chain, clean.chain);
+            assert_eq!(encoded.key, clean.key);
+            assert_eq!(encoded.roots.roots, clean.roots.roots);
+        }
+    }
+
+    #[test]
+    fn a_der_file_or_a_malformed_byte_in_a_block_is_rejected() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = made(&folder);
+        let der = files.read().unwrap().chain.remove(0);
+
+        for (content, problem) in [
+            (&der[..], "node.crt contains no certificate"),
+            (b"-----BEGIN CERTIFICATE-----\nAA\xfcAA\n-----END CERTIFICATE-----\n", "not base64"),
+            (b"\xff\xfe\n\0-", "node.crt: line 2: the text is not valid UTF-16LE"),
+        ] {
+            fs::write(&files.chain, content).unwrap();
+            let error = read_error(&files);
+            assert!(error.contains(problem), "{error}");
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
-use crate::{ExportRow, NOT_UTF8, Sink, at_line, decode, quoted};
+use crate::{ExportRow, Sink, at_line, decode, quoted};
 pub(crate) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
@@ -112,7 +112,6 @@ pub(crate) fn read(
 fn syntax_error(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let cause = text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause);
-    let cause = if cause == "invalid unicode code point" { NOT_UTF8 } else { cause };
     format!("line {}, column {}: {cause:.200}", error.line(), error.column())
 }
 

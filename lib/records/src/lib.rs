@@ -4,15 +4,15 @@
 //! writes each [`ExportRow`], and finds where an interrupted export ends.
 //!
 //! A row is read exactly as its author meant it, or reading fails with the line and the cause.
-//! `text` decompresses and decodes the input, `json` and `table` parse it, and [`Sink`] validates
-//! each row. Memory use does not depend on the size of the input.
+//! `sample` decompresses and decodes the input, `json` and `table` parse it, and [`Sink`]
+//! validates each row. Memory use does not depend on the size of the input.
 
 mod json;
 mod options;
+mod sample;
 mod table;
 #[cfg(test)]
 mod tests;
-mod text;
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
@@ -25,8 +25,8 @@ use bytes::Bytes;
 use clap::ValueEnum;
 
 pub use options::{CsvOptions, InputFormat, Options};
-pub use text::GZIP;
-use text::Sample;
+pub use sample::GZIP;
+use sample::Sample;
 
 /// The longest row in a file, without JSON escapes: the largest value in base64, plus a margin.
 const ROW_BYTES_MAX: usize = VALUE_BYTES_HARD_MAX / 2 * 3;
@@ -36,9 +36,6 @@ const ESCAPED_ROW_BYTES_MAX: usize = ROW_BYTES_MAX + 5 * VALUE_BYTES_HARD_MAX;
 
 /// The maximum number of notes about one input. Further notes are dropped.
 const NOTES_MAX: usize = 12;
-
-const NOT_UTF8: &str =
-    "the text is not UTF-8: specify its character set, as in --charset windows-1252";
 
 /// One row that was read from an input.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The flags that control how `rdbctl import` reads its input.
 
 use clap::{Args, ValueEnum};
-use encoding_rs::Encoding;
+use text::Encoding;
 
 /// How an input is read, and where its rows go.
 #[derive(Clone, Debug, Default, Args)]

@@ -5,7 +5,7 @@ mod tokenizer;
 
 use std::io::{self, Read};
 
-use crate::text::Sample;
+use crate::sample::Sample;
 use crate::{CsvOptions, InputFormat, Sink, at_line, quoted};
 use layout::{HeaderStart, Layout};
 use tokenizer::Tokenizer;

@@ -285,8 +285,8 @@ fn invalid_input_fails_with_its_reason_and_line() {
     for (file, flags, words) in [
         (&b"name,price\na,1"[..], "", "columns \"key\" and \"value\""),
         (b"key,value\na,\"1\n\"\n\nb,1,5\n", "", "line 5: a cell has no column"),
-        (b"key,value\na,\xfc\n", "", "line 2: the text is not UTF-8"),
-        (b"key,value\na,\xfc\n", "--charset utf-8", "line 2: the text is not UTF-8"),
+        (b"key,value\na,\xfc\n", "", "line 2: the text is not valid UTF-8"),
+        (b"key,value\na,\xfc\n", "--charset utf-8", "line 2: the text is not valid UTF-8"),
         (
             b"key,value\na,1\nb,\x81 \n",
             "--charset shift_jis",
@@ -306,6 +306,23 @@ fn invalid_input_fails_with_its_reason_and_line() {
     ] {
         fails(file, flags, words);
     }
+}
+
+#[test]
+fn a_malformed_byte_fails_anywhere_and_keeps_the_rows_before_it() {
+    let cause = "the text is not valid UTF-8; name its character set with --charset";
+    for (header, row, bad) in [
+        ("key,value,unused\n", "a,ü,\n", &b"b,2,\xfc\n"[..]),
+        ("key,value\n", "a,ü\n", b"b,\xc3"),
+        ("\n", "{\"key\":\"a\",\"value\":1}\n", b"{\"key\":\"b\",\"value\":2,\"unused\":\"\xfc\"}"),
+    ] {
+        // The larger file ends after the sample.
+        for count in [2, 20_000] {
+            let file = [header.as_bytes(), row.repeat(count).as_bytes(), bad].concat();
+            assert_eq!(fails(file, "", &format!("line {}: {cause}", count + 2)), count);
+        }
+    }
+    fails(b"key,value,Stra\xdfe\na,1,2", "", &format!("line 1: {cause}"));
 }
 
 #[test]

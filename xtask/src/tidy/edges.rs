@@ -18,16 +18,17 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 36] = [
+const CRATES: [Crate; 37] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
     Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "runtime", uses: &["api"], tests_use: &[] },
+    Crate { name: "text", uses: &[], tests_use: &[] },
     Crate { name: "bbolt", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api", "bbolt"], tests_use: &["fuzz"] },
-    Crate { name: "archive", uses: &["api", "backup"], tests_use: &["fuzz"] },
-    Crate { name: "certificates", uses: &[], tests_use: &["fuzz", "pki"] },
+    Crate { name: "archive", uses: &["api", "backup", "text"], tests_use: &["fuzz"] },
+    Crate { name: "certificates", uses: &["text"], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api", "archive"], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "platform", uses: &[], tests_use: &[] },
@@ -93,19 +94,20 @@ const CRATES: [Crate; 36] = [
             "runtime",
             "server",
             "state",
+            "text",
             "wal",
         ],
         tests_use: &["fake", "fuzz", "pki"],
     },
     Crate { name: "load", uses: &[], tests_use: &[] },
     Crate { name: "job", uses: &["platform"], tests_use: &[] },
-    Crate { name: "records", uses: &["api"], tests_use: &["fuzz"] },
+    Crate { name: "records", uses: &["api", "text"], tests_use: &["fuzz"] },
     Crate {
         name: "rdbctl",
-        uses: &["api", "archive", "backup", "cli", "client", "job", "load", "records"],
+        uses: &["api", "archive", "backup", "cli", "client", "job", "load", "records", "text"],
         tests_use: &["fake", "server"],
     },
-    Crate { name: "legacy", uses: &["api", "cli", "disk", "platform"], tests_use: &[] },
+    Crate { name: "legacy", uses: &["api", "cli", "disk", "platform", "text"], tests_use: &[] },
     Crate { name: "oracle", uses: &[], tests_use: &[] },
     Crate {
         name: "sim",
@@ -151,7 +153,7 @@ const CRATES: [Crate; 36] = [
 ];
 
 /// External crates that only some workspace crates may depend on, and why.
-const OWNED: [(&str, &[&str], &str); 5] = [
+const OWNED: [(&str, &[&str], &str); 7] = [
     (
         "heed",
         &["disk", "wal", "state", "bench"],
@@ -161,6 +163,8 @@ const OWNED: [(&str, &[&str], &str); 5] = [
     ("axum", &["server"], "HTTP ends at the server"),
     ("age", &["archive"], "one crate handles the keys of backups"),
     ("object_store", &["archive"], "other crates see S3 only as a destination"),
+    ("encoding_rs", &["text"], "one crate decides how bytes become text"),
+    ("encoding_rs_rw", &["text"], "one crate decides how bytes become text"),
 ];
 
 /// Checks what the manifests say against the tables.

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use clap::{Args, Parser};
 use cli::exit::Exit;
@@ -88,9 +88,8 @@ pub fn run() -> Result<(), Failure> {
 
 impl Start {
     fn fill_from(&mut self, file: &Path) -> Result<(), String> {
-        let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
-        let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
-        let documents = documents.map_err(|error| error.to_string())?;
+        let text = text::read(file).map_err(|error| error.to_string())?;
+        let documents = YamlLoader::load_from_str(&text).map_err(|error| error.to_string())?;
         let keys =
             documents.first().and_then(Yaml::as_hash).ok_or("expected `key: value` lines")?;
 

@@ -1,7 +1,6 @@
 //! Signs certificates with a CA that another tool has created.
 
 use std::fmt::Display;
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -21,7 +20,7 @@ use crate::exit::Failure;
 
 /// A CA whose key is loaded.
 pub(super) struct Ca {
-    bundle: Vec<u8>,
+    bundle: String,
     known_cas: Vec<CertificateDer<'static>>,
     expiry: ASN1Time,
     issuer: Issuer<'static, CaKey>,
@@ -38,11 +37,11 @@ struct CaKey {
 impl Ca {
     /// Loads the first certificate in `cert_file`, and its key.
     pub(super) fn load(cert_file: &Path, key_file: &Path) -> Result<Self, Failure> {
-        let bundle = fs::read(cert_file).map_err(|error| unusable(cert_file, error))?;
-        if PrivateKeyDer::from_pem_slice(&bundle).is_ok() {
+        let pem = read(cert_file)?;
+        if PrivateKeyDer::from_pem_slice(pem.as_bytes()).is_ok() {
             return Err(unusable(cert_file, "it has a private key, which ca.crt would expose"));
         }
-        let der = CertificateDer::from_pem_slice(&bundle)
+        let der = CertificateDer::from_pem_slice(pem.as_bytes())
             .map_err(|_| unusable(cert_file, "it has no certificate in PEM format"))?;
         let (_, certificate) = x509_parser::parse_x509_certificate(&der)
             .map_err(|error| unusable(cert_file, error))?;
@@ -54,29 +53,29 @@ impl Ca {
             return Err(unusable(cert_file, format!("it expired on {expiry}; renew the CA")));
         }
 
-        let key_pem = fs::read(key_file).map_err(|error| unusable(key_file, error))?;
+        let key_pem = read(key_file)?;
         let public = certificate.public_key().subject_public_key.data.to_vec();
-        let key = CaKey::parse(&key_pem, public).ok_or_else(|| {
+        let key = CaKey::parse(key_pem.as_bytes(), public).ok_or_else(|| {
             unusable(key_file, "expected an RSA, P-256, P-384 or Ed25519 key without a passphrase")
         })?;
 
         let issuer =
             Issuer::from_ca_cert_der(&der, key).map_err(|error| unusable(cert_file, error))?;
-        Ok(Self { known_cas: parse_all(&bundle), bundle, expiry, issuer })
+
+        let known_cas = parse_file(cert_file, &pem)?;
+        // The character set of the file's comments is unknown, so they cannot be copied.
+        let bundle = known_cas.iter().map(to_pem).collect();
+        Ok(Self { known_cas, bundle, expiry, issuer })
     }
 
     /// Adds CAs that may be above this one, without trusting them.
     pub(super) fn add_issuers(&mut self, file: &Path) -> Result<(), Failure> {
-        let pem = fs::read(file).map_err(|error| unusable(file, error))?;
-        for ca in CertificateDer::pem_slice_iter(&pem) {
-            self.known_cas
-                .push(ca.map_err(|_| unusable(file, "its PEM is truncated or malformed"))?);
-        }
+        self.known_cas.extend(parse_file(file, &read(file)?)?);
         Ok(())
     }
 
-    /// Returns the contents of the certificate file.
-    pub(super) fn bundle(&self) -> &[u8] {
+    /// Returns the certificates of the certificate file, in PEM.
+    pub(super) fn bundle(&self) -> &str {
         &self.bundle
     }
 
@@ -105,20 +104,29 @@ impl Ca {
 }
 
 /// Verifies a chain as a node would that has the `trusted` CAs. Both are in PEM.
-pub(super) fn verify(chain: &str, trusted: &[u8]) -> Result<(), String> {
+pub(super) fn verify(chain: &str, trusted: &str) -> Result<(), String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(parse_all(trusted));
     let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider().into());
     let verifier = builder.build().map_err(|error| error.to_string())?;
 
-    let chain = parse_all(chain.as_bytes());
+    let chain = parse_all(chain);
     let (leaf, intermediates) = chain.split_first().ok_or("the chain is empty")?;
     let verified = verifier.verify_client_cert(leaf, intermediates, UnixTime::now());
     verified.map(drop).map_err(|error| error.to_string())
 }
 
-fn parse_all(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect()
+fn read(file: &Path) -> Result<String, Failure> {
+    text::read_pem(file).map_err(|error| unusable(file, error))
+}
+
+fn parse_file(file: &Path, pem: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    certificates.map_err(|_| unusable(file, "its PEM is truncated or malformed"))
+}
+
+fn parse_all(pem: &str) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok).collect()
 }
 
 fn to_pem(certificate: &CertificateDer<'_>) -> String {

@@ -4,7 +4,6 @@
 //! the same node, the last one in that order wins.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use api::limits::{CONTROLLERS_MAX, NODES_MAX};
@@ -84,8 +83,7 @@ impl SeedSources {
 
 /// Splits a node list into entries, which commas or newlines separate. `#` starts a comment.
 pub(crate) fn entries(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let lines = lines.map(|line| line.split_once('#').map_or(line, |(before, _)| before));
+    let lines = text.lines().map(|line| line.split_once('#').map_or(line, |(before, _)| before));
     lines.flat_map(|line| line.split(',')).map(str::trim).filter(|entry| !entry.is_empty())
 }
 
@@ -108,7 +106,7 @@ fn parse<'a>(
 }
 
 fn read_text(setting: &str, path: &Path) -> Result<String, Problems> {
-    fs::read_to_string(path).map_err(|error| {
+    text::read(path).map_err(|error| {
         Problems(vec![format!("{setting}: cannot read {}: {error}", path.display())])
     })
 }
@@ -139,7 +137,11 @@ mod tests {
     #[test]
     fn a_file_has_entries_by_commas_or_lines_as_any_editor_writes_them() {
         let text = "\u{feff}a=h:1, b=h:2,\r\n\r\n# d=h:4, e=h:5\r\n  c=[::1]:3 # the last";
-        assert_eq!(shown(node_a().merge(&[], text)), "a=h:1 b=h:2 c=[::1]:3");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+
+        let text = read_text("peer.seeds_file", file.path()).unwrap();
+        assert_eq!(shown(node_a().merge(&[], &text)), "a=h:1 b=h:2 c=[::1]:3");
     }
 
     #[test]

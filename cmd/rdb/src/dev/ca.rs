@@ -86,7 +86,7 @@ pub fn ensure<'a>(
 /// Loads the existing CA. It never creates a new one, which running nodes would not trust.
 pub fn open(directory: &Path) -> Result<Ca, Failure> {
     let path = directory.join(format!("{CA_FILE_STEM}.key"));
-    let pem = fs::read_to_string(&path).map_err(|error| error.to_string());
+    let pem = text::read_pem(&path).map_err(|error| error.to_string());
     let key = pem.and_then(|pem| KeyPair::from_pem(&pem).map_err(|error| error.to_string()));
     let hint = "restore the file, or restart `rdb dev` without it to generate a new CA and new \
                 certificates; the data is kept";
@@ -108,8 +108,8 @@ fn root() -> Result<CertificateParams, rcgen::Error> {
 
 /// Whether the certificate and its key exist, and the certificate is valid for `days` more days.
 fn is_valid(directory: &Path, name: &str, days: u32) -> bool {
-    let certificate = CertificateDer::from_pem_file(directory.join(format!("{name}.crt")));
-    let Ok(certificate) = certificate else { return false };
+    let Ok(pem) = text::read_pem(&directory.join(format!("{name}.crt"))) else { return false };
+    let Ok(certificate) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return false };
     let Ok(expiry) = Expiry::from_certificate(&certificate) else { return false };
     directory.join(format!("{name}.key")).exists()
         && !expiry.has_passed(SystemTime::now() + DAY * days)

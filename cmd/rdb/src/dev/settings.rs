@@ -86,7 +86,7 @@ pub fn create(plan: &Plan, roster: &Roster, node: &NodePlan) -> Result<(), Failu
 pub fn update_seeds(plan: &Plan, roster: &Roster) -> Result<(), Failure> {
     for node in roster.present(plan) {
         // Skip an unreadable file. Its node reports the error itself.
-        let text = fs::read_to_string(&node.config).unwrap_or_default();
+        let text = text::read(&node.config).unwrap_or_default();
         if let Some(text) = with_seeds(&text, |listed| seeds(plan, roster, listed)) {
             disk::file::write_durably(&node.config, text.as_bytes())?;
         }

@@ -1,7 +1,6 @@
 //! Reports edits of the configuration file that the running node does not apply.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use api::status::ConfigEdits;
 use tokio::sync::watch;
@@ -20,7 +19,7 @@ pub(super) async fn follow(running: Merged, edits: watch::Sender<ConfigEdits>) {
     let Some(file) = running.file().filter(|file| file.is_file()).map(ToOwned::to_owned) else {
         return;
     };
-    let read = move || fs::read_to_string(&file).map_err(|error| error.to_string());
+    let read = move || text::read(&file).map_err(|error| error.to_string());
 
     let on_change = |text: Result<String, String>| {
         let changed = text.and_then(|text| compare(&running, text).map_err(|all| all.to_string()));

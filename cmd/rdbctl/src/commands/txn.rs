@@ -61,12 +61,14 @@ pub(super) fn run(context: Context, args: &TxnArgs) -> Result<Output, CommandErr
 
 fn read(file: &Path) -> Result<Map<String, Value>, CommandError> {
     let limit = (TXN_BYTES_MAX * BODY_BYTES_PER_VALUE_BYTE) as u64;
-    let mut json = Vec::new();
-    input::open(file)?.take(limit).read_to_end(&mut json).map_err(|error| {
+    let mut bytes = Vec::new();
+    let read = input::open(file)?.take(limit).read_to_end(&mut bytes);
+    let json = read.and_then(|_| text::decode(&bytes)).map_err(|error| {
         usage(format!("cannot read {}: {error}", file.display()), "give a JSON file, or `-`")
     })?;
-    let unique = api::json::check_unique(&json, str::to_owned);
-    unique.and_then(|()| serde_json::from_slice(&json)).map_err(|error| {
+
+    let unique = api::json::check_unique(json.as_bytes(), str::to_owned);
+    unique.and_then(|()| serde_json::from_str(&json)).map_err(|error| {
         let advice = if error.is_data() {
             "give each field once, and each operation its own object"
         } else {

@@ -51,6 +51,7 @@ impl Credentials {
             Self::Env => Keys::from_variables(|name| env::var(name).ok())
                 .map_err(|reason| unusable("the environment", reason))?,
             Self::File(path) => secret_file::read(path)
+                .and_then(|bytes| text::decode(&bytes))
                 .map_err(|error| error.to_string())
                 .and_then(|text| Keys::parse(&text))
                 .map_err(|reason| unusable(path.display(), reason))?,

@@ -3,7 +3,6 @@
 //! `openssl req -x509` marks a self-signed certificate as a CA, and rustls rejects a CA as a
 //! server's certificate. curl accepts it if it is itself in the trusted file, and so does rdb.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,9 +24,10 @@ struct Verifier {
 
 /// Returns a configuration that trusts the certificates in a PEM file.
 pub(super) fn trusting(file: &Path) -> Result<ClientConfig, Error> {
-    let pem = fs::read(file).map_err(|error| Error::invalid(error.to_string()))?;
-    let trusted: Vec<_> =
-        CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().unwrap_or_default();
+    let pem = text::read_pem(file).map_err(|error| Error::invalid(error.to_string()))?;
+    let trusted: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .unwrap_or_default();
     if trusted.is_empty() {
         return Err(Error::invalid("the file has no PEM certificate"));
     }

@@ -183,6 +183,19 @@ fn identity_files_may_come_from_age_keygen_or_a_windows_editor() {
 }
 
 #[test]
+fn an_identity_file_that_is_not_text_is_rejected_with_its_cause() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (content, cause) in [
+        (&b"age-encryption.org/v1\n\xff"[..], "decrypt it with `age -d`"),
+        (b"# key\nAGE-SECRET-KEY-1HUSH\xff", "line 2: the text is not valid UTF-8"),
+    ] {
+        fs::write(&file, content).unwrap();
+        let error = Identities::load(&[file.path().into()]).err().unwrap().to_string();
+        assert!(error.contains(cause) && !error.contains("HUSH"), "{error}");
+    }
+}
+
+#[test]
 fn post_quantum_keys_work_unless_they_are_mixed_with_others() {
     let key = age::pq::Identity::generate();
     let recipient: Recipient = key.to_public().to_string().parse().unwrap();

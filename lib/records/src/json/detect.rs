@@ -13,7 +13,7 @@ use super::fields::{ETCD_RESPONSE, Fields, ROW, Shape};
 use super::{ambiguous, syntax_error};
 use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
 use crate::at_line;
-use crate::text::Sample;
+use crate::sample::Sample;
 
 /// A single object with `key`, `value` and more other fields than this is unlikely to be one row.
 const EXTRA_FIELDS_MAX: usize = 16;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::tokenizer::{Cell, Row, Tokenizer};
-use crate::{CsvOptions, NOT_UTF8, Sink, decode, quoted};
+use crate::{CsvOptions, Sink, decode, quoted};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 
@@ -113,15 +113,10 @@ impl Layout {
         let collection = special("collection")?;
         let encoding = special("encoding")?;
 
-        if value.is_none() {
-            if !options.whole_row && find("value")?.is_some() {
-                return Err("the value could be the column \"value\" or the whole row: \
-                            choose with --value-column value or --whole-row"
-                    .to_owned());
-            }
-            if header.cells.iter().any(|cell| str::from_utf8(&cell.bytes).is_err()) {
-                return Err(NOT_UTF8.to_owned());
-            }
+        if value.is_none() && !options.whole_row && find("value")?.is_some() {
+            return Err("the value could be the column \"value\" or the whole row: \
+                        choose with --value-column value or --whole-row"
+                .to_owned());
         }
 
         let mut titles = BTreeSet::new();
@@ -203,7 +198,7 @@ impl Layout {
         let missing = || format!("the row has no cell for the column {}", quoted(&column.title));
         let Cell { bytes, is_quoted } = row.cells.get(place).ok_or_else(missing)?;
         let bytes = if self.is_padded && !is_quoted { bytes.trim_ascii() } else { bytes };
-        let text = str::from_utf8(bytes).map_err(|_| NOT_UTF8)?;
+        let text = str::from_utf8(bytes).expect("decoded text is split only at ASCII characters");
         Ok(text.strip_prefix('\'').filter(|_| column.is_escaped).unwrap_or(text))
     }
 

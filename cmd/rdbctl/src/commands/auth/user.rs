@@ -104,13 +104,17 @@ pub(super) async fn run(
 
 impl PasswordSource {
     fn read(&self) -> Result<Password, CommandError> {
-        let text = match &self.password_file {
-            Some(path) if path.as_os_str() != "-" => File::open(path).and_then(only_line),
-            _ if io::stdin().is_terminal() => prompt(),
-            _ => only_line(io::stdin()),
+        let file = self.password_file.as_deref().filter(|path| *path != input::STDIN);
+        let text = match file {
+            Some(path) => File::open(path).and_then(only_line),
+            None if io::stdin().is_terminal() => prompt(),
+            None => only_line(io::stdin()),
         };
-        let text =
-            text.map_err(|error| usage(format!("cannot read the password: {error}"), HINT))?;
+        let text = text.map_err(|error| {
+            let place = file.map(|path| format!(" in {}", path.display())).unwrap_or_default();
+            usage(format!("cannot read the password{place}: {error}"), HINT)
+        })?;
+
         input::warn_of_trailing_spaces(&text);
         Password::hash(&text).ok_or_else(|| {
             usage(format!("a password must be 1 to {PASSWORD_BYTES_MAX} bytes"), HINT)
@@ -126,11 +130,14 @@ fn prompt() -> io::Result<String> {
     Ok(password)
 }
 
-/// Reads one line, without the byte order mark and the blank lines that editors add. Spaces stay.
+/// Reads one line, without the blank lines that editors add. Spaces stay.
 fn only_line(source: impl Read) -> io::Result<String> {
-    let text = io::read_to_string(source.take(2 * PASSWORD_BYTES_MAX as u64))?;
-    let text = text.trim_start_matches('\u{feff}');
-    let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
+    // A line that this limit cuts is too long for a password, even if it is in UTF-16.
+    let mut bytes = Vec::new();
+    source.take(4 * PASSWORD_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+
+    let text = text::decode(&bytes)?;
+    let (line, rest) = text.split_once('\n').unwrap_or((&text, ""));
     if !rest.trim().is_empty() {
         return Err(io::Error::other("it has more than one line"));
     }
@@ -156,5 +163,13 @@ mod tests {
         }
         assert!(only_line(&b"a\nb\n"[..]).is_err());
         assert!(only_line(&b"\xff"[..]).is_err());
+    }
+
+    #[test]
+    fn the_longest_password_is_read_whole_from_utf_16() {
+        let password = "p".repeat(PASSWORD_BYTES_MAX);
+        let text = format!("\u{feff}{password}\r\n");
+        let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_be_bytes));
+        assert_eq!(only_line(&bytes[..]).unwrap(), password);
     }
 }

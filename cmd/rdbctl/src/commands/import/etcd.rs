@@ -211,7 +211,9 @@ fn collection(args: &ImportArgs, argument: Option<&Path>) -> Result<String, Comm
             "the collection is given twice".to_owned(),
             "with --from-etcd, the argument is the collection; remove it or the flag",
         )),
-        (Some(name), None) => Ok(name.to_string_lossy().into_owned()),
+        (Some(name), None) => name.to_str().map(str::to_owned).ok_or_else(|| {
+            usage("the collection name is not valid UTF-8".to_owned(), "choose another name")
+        }),
         (None, flag) => Ok(flag.map_or(DEFAULT_STORE, String::as_str).to_owned()),
     }
 }

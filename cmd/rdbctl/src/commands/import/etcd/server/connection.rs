@@ -22,7 +22,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Code, Request, Response, Status};
 
 use crate::commands::import::etcd::EtcdFlags;
-use crate::connect::read;
+use crate::connect::{read_pem, read_text};
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 
@@ -217,11 +217,13 @@ fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
     #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
     let _set_already = rustls::crypto::ring::default_provider().install_default();
     let mut tls = match &flags.etcd_cacert {
-        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca, hint)?)),
+        Some(ca) => {
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read_pem(ca, hint)?))
+        }
         None => ClientTlsConfig::new().with_native_roots(),
     };
     if let (Some(cert), Some(key)) = (&flags.etcd_cert, &flags.etcd_key) {
-        tls = tls.identity(Identity::from_pem(read(cert, hint)?, read(key, hint)?));
+        tls = tls.identity(Identity::from_pem(read_pem(cert, hint)?, read_pem(key, hint)?));
     }
 
     endpoint.tls_config(tls).map_err(|error| {
@@ -243,6 +245,5 @@ fn credentials(flags: &EtcdFlags) -> Result<Option<AuthenticateRequest>, Command
 }
 
 fn first_line(path: &Path, hint: &str) -> Result<String, CommandError> {
-    let text = String::from_utf8_lossy(&read(path, hint)?).into_owned();
-    Ok(text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().to_owned())
+    Ok(read_text(path, hint)?.lines().next().unwrap_or_default().to_owned())
 }

@@ -5,8 +5,8 @@
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
+use text::{Encoding, UTF_8};
 
 use crate::at_line;
 
@@ -18,6 +18,9 @@ const SAMPLE_BYTES_MAX: usize = 16 << 20;
 
 /// The first bytes of a gzip stream.
 pub const GZIP: &[u8] = b"\x1f\x8b";
+
+const CHARSET_ADVICE: &str =
+    "name its character set with --charset, such as windows-1252 or utf-16le";
 
 const IS_BACKUP: &str = "this is a backup: use `rdb restore` or `rdbctl collections restore`";
 
@@ -48,15 +51,6 @@ pub(crate) struct Sample<'r> {
     error: Option<String>,
 }
 
-/// Decodes another character set to UTF-8.
-struct Transcoder<R> {
-    from: R,
-    decoder: Decoder,
-    decoded: Cursor<Vec<u8>>,
-    /// The result of the last step, once the input has ended or was invalid.
-    end: Option<DecoderResult>,
-}
-
 /// A reader that always fails with this message.
 struct Broken(String);
 
@@ -79,19 +73,10 @@ impl<'r> Sample<'r> {
             return Err("this is a tar archive: unpack it".to_owned());
         }
 
-        let (charset, mark) =
-            Encoding::for_bom(&raw.bytes).unwrap_or((charset.unwrap_or(UTF_8), 0));
-        raw.bytes.drain(..mark);
-        // The parsers validate UTF-8 in the fields that they use.
-        if charset == UTF_8 {
-            return Ok(raw);
-        }
-        Ok(Self::read(Box::new(Transcoder {
-            from: raw.into_reader(),
-            decoder: charset.new_decoder_without_bom_handling(),
-            decoded: Cursor::default(),
-            end: None,
-        })))
+        let decoded =
+            text::Reader::new(raw.into_reader(), charset.unwrap_or(UTF_8), CHARSET_ADVICE);
+        let decoded = decoded.map_err(|error| at_line(1, error))?;
+        Ok(Self::read(Box::new(decoded)))
     }
 
     fn read(rest: TextReader<'r>) -> Self {
@@ -138,37 +123,6 @@ impl<'r> Sample<'r> {
             None => self.rest,
         };
         BufReader::new(Cursor::new(self.bytes).chain(rest))
-    }
-}
-
-impl<R: BufRead> Read for Transcoder<R> {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        while self.decoded.fill_buf()?.is_empty() {
-            match self.end {
-                None => self.step()?,
-                Some(DecoderResult::InputEmpty) => break,
-                Some(_) => {
-                    let charset = self.decoder.encoding().name();
-                    return Err(io::Error::other(format!("the text is not valid {charset}")));
-                }
-            }
-        }
-        self.decoded.read(to)
-    }
-}
-
-impl<R: BufRead> Transcoder<R> {
-    fn step(&mut self) -> io::Result<()> {
-        let bytes = self.from.fill_buf()?;
-        let is_last = bytes.is_empty();
-        let size = self.decoder.max_utf8_buffer_length_without_replacement(bytes.len());
-        let mut text = String::with_capacity(size.expect("a buffer is far from overflowing"));
-        let (result, read) =
-            self.decoder.decode_to_string_without_replacement(bytes, &mut text, is_last);
-        self.from.consume(read);
-        self.decoded = Cursor::new(text.into_bytes());
-        self.end = (is_last || result != DecoderResult::InputEmpty).then_some(result);
-        Ok(())
     }
 }
 
