@@ -2,72 +2,107 @@
 //!
 //! Only root sees the descriptors of other users' processes.
 
-use std::fs;
 use std::path::Path;
-
-use crate::{IS_LINUX, program};
 
 /// Whether the process has the file at this canonical path open.
 pub fn has_open(pid: u32, file: &Path) -> bool {
-    if IS_LINUX {
-        has_descriptor(pid, file)
-    } else {
-        lsof(&["-a", "-p", &pid.to_string(), "--", &file.to_string_lossy()]).contains(&pid)
-    }
+    // `procfs` converts the paths of descriptors in the same way.
+    system::has_open(pid, &file.to_string_lossy())
 }
 
 /// Whether the process listens on the TCP port.
 pub fn listens_on(pid: u32, port: u16) -> bool {
-    if IS_LINUX {
-        sockets(port).iter().any(|socket| has_descriptor(pid, socket.as_ref()))
-    } else {
-        lsof_listeners(port).contains(&pid)
-    }
+    system::listens_on(pid, port)
 }
 
 /// Returns the id of a process that listens on the TCP port.
 pub fn listener(port: u16) -> Option<u32> {
-    if !IS_LINUX {
-        return lsof_listeners(port).first().copied();
+    system::listener(port)
+}
+
+#[cfg(target_os = "linux")]
+mod system {
+    use procfs::net::{self, TcpState};
+    use procfs::process::{self, FDTarget, Process};
+
+    pub(super) fn has_open(pid: u32, file: &str) -> bool {
+        has_any(pid, &[FDTarget::Path(file.into())])
     }
-    let socket = sockets(port).into_iter().next()?;
-    let entries = fs::read_dir("/proc").ok()?.flatten();
-    let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    pids.find(|pid| has_descriptor(*pid, socket.as_ref()))
+
+    pub(super) fn listens_on(pid: u32, port: u16) -> bool {
+        has_any(pid, &sockets(port))
+    }
+
+    pub(super) fn listener(port: u16) -> Option<u32> {
+        let sockets = sockets(port);
+        if sockets.is_empty() {
+            return None;
+        }
+
+        let processes = process::all_processes().ok()?.flatten();
+        processes.map(|process| process.pid.cast_unsigned()).find(|pid| has_any(*pid, &sockets))
+    }
+
+    fn has_any(pid: u32, targets: &[FDTarget]) -> bool {
+        let open = Process::new(pid.cast_signed()).and_then(|process| process.fd());
+        open.is_ok_and(|open| open.flatten().any(|descriptor| targets.contains(&descriptor.target)))
+    }
+
+    /// Returns the sockets that listen on the port.
+    fn sockets(port: u16) -> Vec<FDTarget> {
+        let all = [net::tcp(), net::tcp6()].into_iter().flatten().flatten();
+        all.filter(|socket| socket.state == TcpState::Listen && socket.local_address.port() == port)
+            .map(|socket| FDTarget::Socket(socket.inode))
+            .collect()
+    }
 }
 
-/// Whether a link in `/proc/PID/fd` points to `file`, which may be a path or `socket:[INODE]`.
-fn has_descriptor(pid: u32, file: &Path) -> bool {
-    let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
-    open.flatten().any(|entry| fs::read_link(entry.path()).is_ok_and(|target| target == file))
+#[cfg(not(target_os = "linux"))]
+mod system {
+    use crate::program;
+
+    pub(super) fn has_open(pid: u32, file: &str) -> bool {
+        lsof(&["-a", "-p", &pid.to_string(), "--", file]).contains(&pid)
+    }
+
+    pub(super) fn listens_on(pid: u32, port: u16) -> bool {
+        listeners(port).contains(&pid)
+    }
+
+    pub(super) fn listener(port: u16) -> Option<u32> {
+        listeners(port).first().copied()
+    }
+
+    fn listeners(port: u16) -> Vec<u32> {
+        lsof(&[&format!("-iTCP:{port}"), "-sTCP:LISTEN"])
+    }
+
+    /// Returns the ids of the processes that `lsof` selects. It fails if there are none.
+    fn lsof(selection: &[&str]) -> Vec<u32> {
+        let arguments = [&["-t", "-n", "-P"], selection].concat();
+        let pids = program::output("/usr/sbin/lsof", &arguments).unwrap_or_default();
+        pids.lines().filter_map(|pid| pid.parse().ok()).collect()
+    }
 }
 
-/// Returns the sockets that listen on the port, as `/proc/PID/fd` names them.
-fn sockets(port: u16) -> Vec<String> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
-    let lines = tables.iter().flatten().flat_map(|table| table.lines());
-    lines.filter_map(|line| Some(format!("socket:[{}]", listening_inode(line, port)?))).collect()
-}
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
 
-/// Parses a line of `/proc/net/tcp`, and returns the socket's inode if it listens on the port.
-fn listening_inode(line: &str, port: u16) -> Option<u64> {
-    const LISTEN: &str = "0A";
-    let mut fields = line.split_ascii_whitespace();
-    let local = fields.nth(1)?;
-    let state = fields.nth(1)?;
-    let inode = fields.nth(5)?;
-    let (_, hex) = local.rsplit_once(':')?;
-    let here = u16::from_str_radix(hex, 16).ok()? == port;
-    if here && state == LISTEN { inode.parse().ok() } else { None }
-}
+    use super::*;
 
-fn lsof_listeners(port: u16) -> Vec<u32> {
-    lsof(&[&format!("-iTCP:{port}"), "-sTCP:LISTEN"])
-}
+    #[test]
+    fn an_open_file_and_a_listening_port_are_traced_to_this_process() {
+        let pid = std::process::id();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().canonicalize().unwrap();
+        assert!(has_open(pid, &path));
+        assert!(!has_open(pid, &path.with_extension("other")));
 
-/// Returns the ids of the processes that `lsof` selects. It fails if there are none.
-fn lsof(selection: &[&str]) -> Vec<u32> {
-    let arguments = [&["-t", "-n", "-P"], selection].concat();
-    let pids = program::output("/usr/sbin/lsof", &arguments).unwrap_or_default();
-    pids.lines().filter_map(|pid| pid.parse().ok()).collect()
+        let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = socket.local_addr().unwrap().port();
+        assert!(listens_on(pid, port));
+        assert!(!listens_on(std::os::unix::process::parent_id(), port));
+        assert!(listener(port).is_some());
+    }
 }

@@ -21,5 +21,6 @@ mod program;
 pub mod signal;
 pub mod usage;
 
-/// A branch on this, unlike a `cfg` attribute, lets every build check both versions.
+/// A branch on this, unlike a `cfg` attribute, lets every build check both versions. Code that uses
+/// `procfs` needs the attribute, because that crate builds only on Linux.
 const IS_LINUX: bool = cfg!(target_os = "linux");

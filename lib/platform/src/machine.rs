@@ -4,7 +4,6 @@ use std::{fs, io};
 
 use nix::unistd::{SysconfVar, sysconf};
 
-use crate::usage::stat_field;
 use crate::{IS_LINUX, program};
 
 /// The file or the kernel variable that has the boot id.
@@ -13,9 +12,6 @@ pub const BOOT_ID_SOURCE: &str =
 
 /// The address space of a process on most machines. Some have more.
 const ADDRESS_SPACE_BYTES: u64 = 1 << 47;
-
-/// The field of `/proc/self/stat` with the address of the main thread's stack.
-const START_STACK_FIELD: usize = 28;
 
 /// Returns the random id that the kernel picks at each boot.
 pub fn boot_id() -> io::Result<String> {
@@ -33,29 +29,31 @@ pub fn page_bytes() -> usize {
 }
 
 /// Returns the size of the machine's physical memory.
+#[cfg(target_os = "linux")]
 pub fn memory_bytes() -> Option<u64> {
-    if !IS_LINUX {
-        return program::output("/usr/sbin/sysctl", &["-n", "hw.memsize"]).ok()?.parse().ok();
-    }
-    total_memory_bytes(&fs::read_to_string("/proc/meminfo").ok()?)
+    use procfs::{Current, Meminfo};
+
+    Some(Meminfo::current().ok()?.mem_total)
 }
 
-fn total_memory_bytes(meminfo: &str) -> Option<u64> {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = total.strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib << 10)
+/// Returns the size of the machine's physical memory.
+#[cfg(not(target_os = "linux"))]
+pub fn memory_bytes() -> Option<u64> {
+    program::output("/usr/sbin/sysctl", &["-n", "hw.memsize"]).ok()?.parse().ok()
 }
 
 /// Returns how many bytes a process can address, up to 128 TiB.
 pub fn address_space_bytes() -> u64 {
-    if !cfg!(all(target_os = "linux", target_arch = "aarch64")) {
-        return ADDRESS_SPACE_BYTES;
-    }
     // Some ARM64 kernels have only 39 or 42 address bits, and no call reports that. The kernel puts
     // the main thread's stack at the top of the address space.
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let stack = stat_field(&stat, START_STACK_FIELD).filter(|address| *address != 0);
-    stack.map_or(ADDRESS_SPACE_BYTES, u64::next_power_of_two).min(ADDRESS_SPACE_BYTES)
+    #[cfg(target_os = "linux")]
+    if cfg!(target_arch = "aarch64")
+        && let Ok(stat) = procfs::process::Process::myself().and_then(|process| process.stat())
+        && stat.startstack != 0
+    {
+        return stat.startstack.next_power_of_two().min(ADDRESS_SPACE_BYTES);
+    }
+    ADDRESS_SPACE_BYTES
 }
 
 #[cfg(test)]
@@ -64,8 +62,7 @@ mod tests {
 
     #[test]
     fn physical_memory_is_reported_in_bytes() {
-        let meminfo = "MemTotal:        4194304 kB\nMemFree:            1024 kB\n";
-        assert_eq!(total_memory_bytes(meminfo), Some(4 << 30));
-        assert!(memory_bytes().is_some());
+        // Counted in KiB, less than 128 GiB would stay below this.
+        assert!(memory_bytes().unwrap() > 128 << 20);
     }
 }

@@ -1,10 +1,9 @@
 //! Lists and names the machine's processes, with `/proc` or with `ps`.
 
+use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::{fs, iter};
 
-use nix::unistd::{Pid, getpid};
+use nix::unistd::Pid;
 
 use crate::{IS_LINUX, program};
 
@@ -22,8 +21,42 @@ pub struct Process {
 }
 
 /// Lists all visible processes. The list is empty if it cannot be read.
+#[cfg(target_os = "linux")]
 pub fn list() -> Vec<Process> {
-    if IS_LINUX { from_proc() } else { from_ps() }
+    // The ids in the `/proc` of another PID namespace would name the wrong processes.
+    let own = procfs::process::Process::myself();
+    if !own.is_ok_and(|own| own.pid == Pid::this().as_raw()) {
+        return Vec::new();
+    }
+
+    let all = procfs::process::all_processes().into_iter().flatten();
+    all.filter_map(|process| process.ok()?.stat().ok())
+        .map(|stat| Process {
+            pid: Pid::from_raw(stat.pid),
+            parent: Pid::from_raw(stat.ppid),
+            group: Pid::from_raw(stat.pgrp),
+        })
+        .collect()
+}
+
+/// Lists all visible processes. The list is empty if it cannot be read.
+#[cfg(not(target_os = "linux"))]
+pub fn list() -> Vec<Process> {
+    use std::process::{Command, Stdio};
+
+    let mut ps = Command::new(PS);
+    ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid="]).stdout(Stdio::piped());
+    let Ok(ps) = ps.spawn() else { return Vec::new() };
+    let ps_pid = Pid::from_raw(ps.id().cast_signed());
+    let table = ps.wait_with_output().map(|output| output.stdout).unwrap_or_default();
+
+    let parse = |line: &str| {
+        let mut fields = line.split_whitespace();
+        let mut next = || fields.next()?.parse().ok().map(Pid::from_raw);
+        Some(Process { pid: next()?, parent: next()?, group: next()? })
+    };
+    let table = String::from_utf8_lossy(&table);
+    table.lines().filter_map(parse).filter(|process| process.pid != ps_pid).collect()
 }
 
 /// Whether a process with this id exists.
@@ -46,48 +79,28 @@ pub fn name(pid: u32) -> String {
     name.unwrap_or_default().trim().to_owned()
 }
 
-fn from_proc() -> Vec<Process> {
-    let read = |name: &str| parse_stat(&fs::read(format!("/proc/{name}/stat")).ok()?);
-    // The ids in the `/proc` of another PID namespace would name the wrong processes.
-    if read("self").is_none_or(|own| own.pid != getpid()) {
-        return Vec::new();
-    }
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| name.parse::<u32>().is_ok()).filter_map(|name| read(&name)).collect()
-}
-
-/// Parses `PID (NAME) STATE PARENT GROUP ...`. The name may contain any bytes.
-fn parse_stat(stat: &[u8]) -> Option<Process> {
-    let stat = String::from_utf8_lossy(stat);
-    let (pid, _) = stat.split_once(' ')?;
-    let (_, fields) = stat.rsplit_once(')')?;
-    parse_ids(iter::once(pid).chain(fields.split_whitespace().skip(1)))
-}
-
-fn from_ps() -> Vec<Process> {
-    let mut ps = Command::new(PS);
-    ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid="]).stdout(Stdio::piped());
-    let Ok(ps) = ps.spawn() else { return Vec::new() };
-    let ps_pid = Pid::from_raw(ps.id().cast_signed());
-    let table = ps.wait_with_output().map(|output| output.stdout).unwrap_or_default();
-    let table = String::from_utf8_lossy(&table);
-    let processes = table.lines().filter_map(|line| parse_ids(line.split_whitespace()));
-    processes.filter(|process| process.pid != ps_pid).collect()
-}
-
-fn parse_ids<'f>(mut fields: impl Iterator<Item = &'f str>) -> Option<Process> {
-    let mut next = || fields.next()?.parse().ok().map(Pid::from_raw);
-    Some(Process { pid: next()?, parent: next()?, group: next()? })
-}
-
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
     fn a_process_name_cannot_fake_the_fields_after_it() {
-        let process = parse_stat(b"7 (\xff) S 1 1) S 5 6 6 0").unwrap();
-        assert_eq!([process.pid, process.parent, process.group].map(Pid::as_raw), [7, 5, 6]);
+        let folder = tempfile::tempdir().unwrap();
+        // The file systems of macOS take only UTF-8 names.
+        let name: &[u8] = if IS_LINUX { b"\xff) S 1 1" } else { b") S 1 1" };
+        let shell = folder.path().join(OsStr::from_bytes(name));
+        std::os::unix::fs::symlink("/bin/sh", &shell).unwrap();
+        let mut child = Command::new(shell).stdin(Stdio::piped()).spawn().unwrap();
+
+        let listed = list();
+        child.wait().unwrap();
+
+        let pid = Pid::from_raw(child.id().cast_signed());
+        let expected = Process { pid, parent: Pid::this(), group: nix::unistd::getpgrp() };
+        assert!(listed.contains(&expected), "{expected:?}");
     }
 }
