@@ -133,17 +133,12 @@ fn rdbctl_beside(rdb: &Path) -> String {
 
 /// Joins the words into a shell command, quoting them where necessary.
 pub fn command_line(words: &[String]) -> String {
-    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    shlex::try_join(words.iter().map(String::as_str)).expect("an argument has no NUL")
 }
 
-/// Quotes `text` if necessary, so that a shell reads it as one word.
-pub fn quoted(text: &str) -> String {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-=:@%+,".contains(&b);
-    if !text.is_empty() && text.bytes().all(plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+/// Quotes a path if necessary, so that a shell reads it as one word.
+pub fn quoted(path: &str) -> String {
+    shlex::try_quote(path).expect("a path has no NUL").into_owned()
 }
 
 #[cfg(test)]
@@ -162,7 +157,7 @@ mod tests {
     #[test]
     fn paths_with_blanks_and_quotes_are_one_word() {
         assert_eq!(quoted("/tmp/a-b/ca.crt"), "/tmp/a-b/ca.crt");
-        assert_eq!(quoted("/my dir/it's"), r"'/my dir/it'\''s'");
+        assert_eq!(quoted("/my dir/it's"), r#""/my dir/it's""#);
         assert_eq!(quoted(""), "''");
     }
 }
