@@ -9,6 +9,7 @@ mod resharding;
 use bytes::Bytes;
 use fuzz::{Taken, Target};
 
+use crate::replay::PayloadFormat;
 use crate::topology::TopologyChange;
 use crate::{
     ApplyError, ClusterId, CollectionId, Command, CommandResult, CommandResults, Condition,
@@ -126,8 +127,8 @@ fn fuzz_payloads() {
         let payload = Payload(Bytes::copy_from_slice(input.bytes));
         match input.decode(|_| payload.decode()) {
             Ok((time_ms, content)) => {
-                let encode = |version| Payload::encode_for(version, time_ms, &content);
-                assert!((0..=crate::version::LATEST).any(|version| encode(version) == payload));
+                let encode = |format| Payload::encode_as(format, time_ms, &content);
+                assert!(PayloadFormat::ALL.map(encode).contains(&payload));
                 Taken::Read
             }
             Err(malformed) => Taken::refused(malformed),

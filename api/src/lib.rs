@@ -6,7 +6,7 @@
 //! * The client contract: [`service`], [`auth`], [`limits`], [`json`] and [`wire`].
 //! * The data model: [`collection`], [`row`], [`listing`], [`txn`], [`watch`] and [`query`].
 //! * `log/`, the formats of the Raft log: [`payload`] is one entry, which holds [`command`]s or
-//!   [`meta`] commands. Each of those has an [`outcome`].
+//!   [`meta`] commands. Each of those has an [`outcome`]. [`replay`] has the rules of old entries.
 //! * `admin/`, the administrative APIs: [`cluster`], [`status`], [`health`], [`snapshot`],
 //!   [`backup`], [`schedule`], [`metrics`] and [`activity`].
 //! * Basics: [`id`], [`shard`], [`majority`], [`size`] and [`version`].
@@ -37,7 +37,8 @@ pub use admin::{
     activity, advice, backup, cluster, health, metrics, schedule, snapshot, stall, status,
 };
 pub use log::{
-    action, codec, command, encode, load, meta, moves, outcome, payload, reshard, topology, txn,
+    action, codec, command, encode, load, meta, moves, outcome, payload, replay, reshard, topology,
+    txn,
 };
 
 pub use command::{Command, Condition, Header, Operation, RequestClass};

@@ -39,9 +39,6 @@ pub const ETCD_SNAPSHOTS_PER_STORE_MAX: usize = 2;
 /// The maximum number of nodes in a cluster, not counting controllers.
 pub const NODES_MAX: usize = 32;
 
-/// [`NODES_MAX`] up to cluster version 4.
-pub const NODES_MAX_V4: usize = 9;
-
 /// The maximum number of replicas of a data group. It also bounds a cluster's initial members,
 /// because they all vote in every group.
 pub const REPLICAS_MAX: usize = 9;
@@ -57,7 +54,7 @@ pub const REPLACE_AFTER_MIN_MS: u64 = 1000;
 /// LMDB's limit of 1,982 bytes.
 pub const KEY_BYTES_MAX: usize = 1_536;
 
-/// The maximum length of a user key before cluster version 4, and of the prefix in a role's rule.
+/// The maximum length of a user key in a backup of format 1, and of the prefix in a role's rule.
 pub const KEY_BYTES_MAX_V3: usize = 480;
 
 /// The maximum length of a collection name, in bytes of UTF-8.

@@ -17,6 +17,7 @@ pub mod meta;
 pub mod moves;
 pub mod outcome;
 pub mod payload;
+pub mod replay;
 pub mod reshard;
 pub mod topology;
 pub mod txn;

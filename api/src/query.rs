@@ -1,7 +1,6 @@
 //! Reads that one replica serves from a single view of its state, and their encoding between nodes.
 //!
-//! Plain gets and scans have an older encoding, which nodes of every release understand. All of the
-//! queries here require [`version::COORDINATION`](crate::version::COORDINATION).
+//! Plain gets and scans have an encoding of their own, in `peer.proto`.
 
 use bytes::{Bytes, BytesMut};
 

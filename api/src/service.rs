@@ -89,13 +89,6 @@ impl Call {
 pub enum OutsideId {
     /// The id of a client's `Idempotency-Key`.
     Client(RequestId),
-    /// The ids of a client's `Idempotency-Key` that was sent in quotes.
-    Quoted {
-        /// The id of the key without its quotes.
-        id: RequestId,
-        /// The id of the header exactly as it was sent, which is how release 0.1.0 reads it.
-        verbatim: RequestId,
-    },
     /// An id that the proxy or a stream's client assigned when it first sent the request. The
     /// sender may retry on another node, but only for a short time.
     Dated {
@@ -123,7 +116,6 @@ impl OutsideId {
         let of = |id: RequestId| id.for_step(step);
         match self {
             Self::Client(id) => Self::Client(of(id)),
-            Self::Quoted { id, verbatim } => Self::Quoted { id: of(id), verbatim: of(verbatim) },
             Self::Dated { id, sent_at_ms } => Self::Dated { id: of(id), sent_at_ms },
             Self::Renamed { id, former, sent_at_ms } => {
                 Self::Renamed { id: of(id), former: of(former), sent_at_ms }

@@ -19,11 +19,11 @@ pub struct Event {
     pub row: Row,
     /// The row before the change, if there was one and it was asked for.
     pub previous: Option<Row>,
-    /// The shard time of the change, or 0 if a node of release 0.4.0 or earlier has read it.
+    /// The shard time of the change.
     pub time_ms: u64,
 }
 
-/// Older releases could not decode the time, so it travels beside the encoded events.
+/// The time is not encoded here. It travels beside the events, in `LookupResponse`.
 impl Encode for Event {
     fn put(&self, to: &mut BytesMut) {
         self.shard.put(to);

@@ -41,16 +41,13 @@ impl Bootstrap<'_> {
             return Ok(Step::Idle);
         }
 
-        // A restore, or a cluster without groups, needs the latest cluster version. Every initial
-        // member must therefore have reported that it supports it.
+        // A backup may hold anything that this build can store.
         let restoring = self.cluster.topology().restoring;
-        if restoring.is_some() || self.adopted.groups == 0 {
-            // A backup may hold anything that this build can store.
-            self.cluster.check_supported(version::LATEST)?;
+        if restoring.is_some() {
+            self.cluster.check_supported(version::latest())?;
         }
 
-        // The settings come first. Otherwise a crash between the two writes would leave a cluster
-        // that looks as if an older release had bootstrapped it.
+        // The settings come first, because this step does not run again after the bootstrap.
         self.write_initial_settings().await?;
         if let Some(backup) = restoring {
             self.propose_meta(MetaOperation::Restore(Restore::Begin(backup))).await?;
@@ -70,21 +67,16 @@ impl Bootstrap<'_> {
         Ok(Step::Again)
     }
 
-    /// Writes the initial cluster version and settings, unless an initial member may run an older
-    /// release. It goes by each member's last hello, so one missed hello does not count as old.
+    /// Writes the settings, and the highest cluster version that all initial members support. It
+    /// goes by each member's last hello, so one missed hello does not count as old.
     async fn write_initial_settings(&self) -> Result<(), RequestError> {
         let peers = self.cluster.view().peers.clone();
         let version_of = |peer: &Peer| peer.contact.last_response().map_or(0, |hello| hello.level);
-        if let Some(peer) = peers.values().find(|peer| version_of(peer) < version::NODE_CHANGES) {
-            tracing::warn!(
-                "{} may run an older release, so the configured cluster.replicas and \
-                 cluster.replace_after are ignored; set them with `rdbctl cluster set`",
-                peer.name
-            );
-            return Ok(());
-        }
-        let supported = peers.values().map(|peer| version_of(peer)).fold(version::LATEST, u32::min);
-        self.propose_meta(MetaOperation::Change(TopologyChange::RaiseTo(supported))).await?;
+        let supported =
+            peers.values().map(|peer| version_of(peer)).fold(version::latest(), u32::min);
+        let raise = TopologyChange::RaiseTo(supported.max(version::MINIMUM));
+        self.propose_meta(MetaOperation::Change(raise)).await?;
+
         let Settings { replicas, replace_after_ms } = self.router.node.options.settings;
         let settings = replicas.map(Setting::Replicas).into_iter();
         let settings = settings.chain([Setting::ReplaceAfterMs(replace_after_ms)]).collect();

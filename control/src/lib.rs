@@ -14,6 +14,7 @@
 //! * `maintenance` expires rows and leases, and trims history.
 //! * `bootstrap` writes a new cluster's first state.
 //! * `upgrade` raises the cluster version, once an upgrade no longer needs its way back.
+//!   `minimum_version` raises that of old data before a node serves.
 //! * `backup` copies the whole cluster as of one instant, also on a schedule, and restores a copy.
 //! * `auth` keeps this node's copy of the roles and tokens fresh.
 //!
@@ -26,6 +27,7 @@ mod bootstrap;
 mod control_loop;
 mod coordination;
 mod maintenance;
+mod minimum_version;
 mod placement;
 mod quotas;
 mod reconciler;

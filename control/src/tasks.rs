@@ -25,7 +25,7 @@ use crate::reconciler::Reconciler;
 use crate::reports::MonitoringService;
 use crate::sharding::Mover;
 use crate::sharding::source::ShardingService;
-use crate::{Control, auth, quotas};
+use crate::{Control, auth, minimum_version, quotas};
 
 /// How long one attempt to catch up may take, and how long a new cluster may take to settle.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -63,6 +63,8 @@ impl Control {
     /// Runs the loops that need no replica of a data group on this node.
     async fn run_node_loops(self: Arc<Self>, cluster: Arc<Cluster>) {
         let Self { node, router, .. } = &*self;
+        Box::pin(minimum_version::raise(router, &cluster)).await;
+
         let reconcile = |gid| {
             let cluster = Arc::clone(&cluster);
             let router = Arc::clone(router);
@@ -101,11 +103,16 @@ impl Control {
         let group = &group;
         let adopted = &adopted;
 
+        let bootstrap = async {
+            if group.gid == GroupId::META {
+                Bootstrap { router, cluster, adopted }.run(group).await;
+            }
+        };
+
         let mover = Mover { router, cluster, group }.run();
         let reconcile = async {
             if group.gid == GroupId::META {
-                tokio::join!(biased; Bootstrap { router, cluster, adopted }.run(group), mover);
-                return;
+                return mover.await;
             }
             // During a restore, the restore itself gives the data groups their shards.
             drop(cluster.subscribe().wait_for(|view| view.topology.restoring.is_none()).await);
@@ -115,7 +122,11 @@ impl Control {
         };
 
         let driver = Box::pin(Driver { router, cluster, group }.run());
-        tokio::join!(biased; reconcile, driver, self.catch_up(cluster, group, adopted));
+        let serve = async {
+            minimum_version::wait(cluster).await;
+            tokio::join!(biased; reconcile, driver, self.catch_up(cluster, group, adopted));
+        };
+        tokio::join!(biased; bootstrap, serve);
     }
 
     /// Waits until the group has applied everything that was committed when the node started, and

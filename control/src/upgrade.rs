@@ -1,9 +1,8 @@
 //! Decides when the cluster version rises after an upgrade.
 //!
-//! Up to the version of the previous release, it rises as soon as all nodes support it. The last
-//! step closes the way back to that release, so it waits for `cluster.finish_upgrade_after` or for
-//! an operator. Until then the cluster stays in the state that every rolling upgrade passes
-//! through, and so nothing has to be converted back.
+//! The rise closes the way back to the previous release, so it waits for an operator or for
+//! `cluster.finish_upgrade_after`. Until then the cluster stays in the state that every rolling
+//! upgrade passes through, and so nothing has to be converted back.
 //!
 //! Each node measures the wait in memory, and the meta group's leader acts on its own measurement.
 //! A restart begins that node's wait again, which can only keep the way back open for longer.
@@ -21,7 +20,7 @@ use tokio::time::Instant;
 use api::cluster::{FinishedUpgrade, OpenUpgrade};
 use api::service::{Call, RequestError};
 use api::topology::TopologyChange;
-use api::version::{LATEST, PREVIOUS_RELEASE};
+use api::version::{PREVIOUS_RELEASE, latest};
 use raft::group::view::Cluster;
 use raft::{Node, Router};
 
@@ -39,7 +38,7 @@ impl UpgradeWait {
     pub(crate) fn observe(&self, cluster: &Cluster) {
         let view = cluster.view();
         let mut since = self.since.lock();
-        if view.topology.cluster_version >= LATEST {
+        if view.topology.cluster_version >= latest() {
             *since = None;
             return;
         }
@@ -52,21 +51,15 @@ impl UpgradeWait {
     /// Raises the cluster version if that is due. Only the meta group's leader calls this.
     pub(crate) async fn raise_if_due(&self, router: &Router, cluster: &Cluster) -> StepResult {
         let is_over = self.time_left(&router.node) == Some(Duration::ZERO);
-        let highest = if is_over { LATEST } else { Router::rises_at_once_max() };
-        let mut higher = (cluster.topology().cluster_version + 1..=highest).rev();
-        match higher.find(|version| cluster.outdated(*version).is_empty()) {
-            Some(version) => {
-                router.change(cluster, TopologyChange::RaiseTo(version)).await.map(Step::after)
-            }
-            None => Ok(Step::Idle),
+        if !is_over || !cluster.outdated(latest()).is_empty() {
+            return Ok(Step::Idle);
         }
+        router.change(cluster, TopologyChange::RaiseTo(latest())).await.map(Step::after)
     }
 
     /// Describes the wait for operators, if there is one.
     pub(crate) fn report(&self, node: &Node, cluster: &Cluster) -> Option<OpenUpgrade> {
-        let current = cluster.topology().cluster_version;
-        let is_last_step = (Router::rises_at_once_max()..LATEST).contains(&current);
-        if !is_last_step || self.since.lock().is_none() {
+        if cluster.topology().cluster_version >= latest() || self.since.lock().is_none() {
             return None;
         }
 
@@ -89,7 +82,7 @@ impl UpgradeWait {
 /// Returns since when all nodes have supported the latest version. `supported` has the version in
 /// each peer's last response, however old it is, so that only going back cancels the wait.
 fn wait_start(since: Option<Instant>, supported: &[Option<u32>], now: Instant) -> Option<Instant> {
-    if supported.iter().flatten().any(|version| *version < LATEST) {
+    if supported.iter().flatten().any(|version| *version < latest()) {
         None
     } else if supported.contains(&None) {
         since
@@ -108,20 +101,20 @@ pub(crate) async fn finish(
     let begun = Instant::now();
     let mut finished = FinishedUpgrade::default();
     finished.previous_level = router.topology(&cluster, call.clone()).await?.cluster_version;
-    finished.level = LATEST;
+    finished.level = latest();
     finished.dry_run = dry_run;
-    if finished.previous_level == LATEST {
+    if finished.previous_level == latest() {
         return Ok(finished);
     }
 
     // A node may have been stopped just now, in order to go back.
     router.node.greet_all().await;
-    cluster.check_supported(LATEST)?;
+    cluster.check_supported(latest())?;
 
     if !dry_run {
         let call = Call { timeout: call.timeout.saturating_sub(begun.elapsed()), ..call };
-        router.meta_write(&cluster, call, TopologyChange::RaiseTo(LATEST)).await?;
-        tracing::info!(cluster_version = LATEST, "finished the upgrade");
+        router.meta_write(&cluster, call, TopologyChange::RaiseTo(latest())).await?;
+        tracing::info!(cluster_version = latest(), "finished the upgrade");
     }
     Ok(finished)
 }
@@ -134,8 +127,8 @@ mod tests {
     fn the_wait_begins_when_all_nodes_are_upgraded_and_only_an_old_node_cancels_it() {
         let earlier = Instant::now();
         let now = earlier + Duration::from_secs(60);
-        let new = Some(LATEST);
-        let old = Some(LATEST - 1);
+        let new = Some(latest());
+        let old = Some(latest() - 1);
         let never_seen = None;
 
         assert_eq!(wait_start(None, &[new, old], now), None);

@@ -102,8 +102,8 @@ pub struct Options {
     pub etcd_txn_ops_max: usize,
     /// The consistency of the reads that etcd's clients mark as `serializable`.
     pub etcd_serializable: Consistency,
-    /// The release of etcd to report, instead of the one that follows from the cluster version.
-    pub etcd_version: Option<EtcdVersion>,
+    /// The release of etcd to report.
+    pub etcd_version: EtcdVersion,
     /// How long a request may take. A client may request a shorter timeout.
     pub request_timeout: Duration,
     /// The most concurrent calls to the service.
@@ -205,7 +205,7 @@ impl Options {
             memory: NodeMemory::default(),
             value_bytes_max: VALUE_BYTES_DEFAULT,
             etcd_txn_ops_max: ETCD_TXN_OPS_DEFAULT,
-            etcd_version: None,
+            etcd_version: EtcdVersion::default(),
             etcd_serializable: Consistency::Linearizable,
             request_timeout: REQUEST_TIMEOUT_DEFAULT,
             requests_max: REQUESTS_DEFAULT,

@@ -33,7 +33,7 @@ use crate::metrics::plaintext::PlaintextListeners;
 use crate::metrics::requests::{ETCD_OPS, OPS, Requests};
 use crate::metrics::store::StoreMeters;
 use crate::options::{
-    EtcdVersion, GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
+    GRPC_STREAMS_MAX, HEALTH_READS_MAX, Options, SCRAPES_MAX, SLOW_PUBLIC_REQUESTS_MAX,
 };
 
 /// The service, options, limits and counters of one server.
@@ -159,15 +159,6 @@ impl ServerState {
             let advice = format!("if it has one, its key may be unsupported: {SUPPORTED_KEYS}");
             tracing::info!(%address, advice, left_out, "a client sent no certificate or token");
         }
-    }
-
-    /// The release of etcd that this node reports.
-    pub(crate) fn etcd_version(&self) -> EtcdVersion {
-        self.options.etcd_version.unwrap_or_else(|| {
-            EtcdVersion::for_cluster(
-                self.service.status().cluster.map_or(0, |cluster| cluster.level),
-            )
-        })
     }
 }
 

@@ -80,20 +80,20 @@ impl DiskReport {
         }
     }
 
-    /// Reads the report in a hello response. Release 0.1.0 sends none.
-    pub fn from_hello(hello: &HelloResponse) -> Option<Self> {
+    /// Reads the report in a hello response.
+    pub fn from_hello(hello: &HelloResponse) -> Self {
         let HelloResponse { free_bytes, reserve_bytes, history_bytes_max, .. } = *hello;
         let by_group = |spaces: &[GroupSpace]| {
             spaces.iter().map(|space| (GroupId(space.group), space.bytes)).collect()
         };
-        (reserve_bytes > 0).then(|| Self {
+        Self {
             space: DiskSpace { free_bytes, reserve_bytes },
             floor_bytes: hello.floor_bytes,
             delete_bytes: by_group(&hello.delete_budgets),
             reusable_bytes: by_group(&hello.reusable),
             credit_bytes: hello.credit_bytes,
             history_bytes_max,
-        })
+        }
     }
 
     /// Adds the report to a hello response.
@@ -129,8 +129,8 @@ impl DiskReport {
         self.reusable_bytes.get(&group).copied().unwrap_or(0)
     }
 
-    /// Returns what the group's deletes may take at a time. Older releases do not say, and neither
-    /// does a node before it has measured the group.
+    /// Returns what the group's deletes may take at a time. A node does not say before it has
+    /// measured the group.
     pub(crate) fn delete_bytes(&self, group: GroupId) -> u64 {
         match self.delete_bytes.get(&group) {
             _ if self.spare_bytes(Work::Delete).is_none() => 0,
@@ -220,8 +220,7 @@ mod tests {
             history_bytes_max: Some(0),
         };
         let mut hello = HelloResponse::default();
-        assert_eq!(DiskReport::from_hello(&hello), None);
         sent.clone().add_to(&mut hello);
-        assert_eq!(DiskReport::from_hello(&hello), Some(sent));
+        assert_eq!(DiskReport::from_hello(&hello), sent);
     }
 }

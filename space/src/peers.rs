@@ -33,8 +33,7 @@ pub struct Disks {
 /// A voter's latest report.
 struct Report {
     at: Instant,
-    /// `None` if the voter runs a release that does not report its free space.
-    disk: Option<DiskReport>,
+    disk: DiskReport,
 }
 
 impl Report {
@@ -44,24 +43,21 @@ impl Report {
 }
 
 impl Disks {
-    /// Records a voter's free space, or `None` if its hello response did not include it.
-    pub fn record(&self, voter: NodeId, disk: Option<DiskReport>) {
+    /// Records a voter's free space.
+    pub fn record(&self, voter: NodeId, disk: DiskReport) {
         self.reports.lock().insert(voter, Report { at: Instant::now(), disk });
     }
 
     /// Whether the voter last reported free space below its reserve.
     pub fn is_short(&self, voter: NodeId) -> bool {
-        let reports = self.reports.lock();
-        let disk = reports.get(&voter).and_then(|report| report.disk.as_ref());
-        disk.is_some_and(|disk| disk.space.is_short())
+        self.reports.lock().get(&voter).is_some_and(|report| report.disk.space.is_short())
     }
 
     /// Whether the voter has recently reported, and its free space was not below its floor.
     pub fn is_above_floor(&self, voter: NodeId) -> bool {
         let reports = self.reports.lock();
         let report = reports.get(&voter).filter(|report| report.is_recent());
-        let has_space = |disk: &DiskReport| disk.spare_bytes(Work::Delete).is_some();
-        report.is_some_and(|report| report.disk.as_ref().is_none_or(has_space))
+        report.and_then(|report| report.disk.spare_bytes(Work::Delete)).is_some()
     }
 
     /// Whether the voter has recently reported enough free space to take over as leader. That is
@@ -69,7 +65,7 @@ impl Disks {
     pub fn has_headroom(&self, voter: NodeId) -> bool {
         let reports = self.reports.lock();
         let report = reports.get(&voter).filter(|report| report.is_recent());
-        report.and_then(|report| report.disk.as_ref()?.spare_bytes(Work::Background)).is_some()
+        report.and_then(|report| report.disk.spare_bytes(Work::Background)).is_some()
     }
 
     /// Returns the lowest limit on history that any of the voters has recently reported.
@@ -77,7 +73,7 @@ impl Disks {
         let reports = self.reports.lock();
         let known = voters.iter().flatten().filter_map(|voter| reports.get(voter));
         let recent = known.filter(|report| report.is_recent());
-        recent.filter_map(|report| report.disk.as_ref()?.history_bytes_max).min()
+        recent.filter_map(|report| report.disk.history_bytes_max).min()
     }
 
     /// Returns the most `bytes` that a majority of the voters has. `own` is the report of `me`, and
@@ -90,7 +86,7 @@ impl Disks {
         bytes: impl Fn(&DiskReport) -> u64,
     ) -> u64 {
         let reports = self.reports.lock();
-        let disk = |id| reports.get(id).and_then(|report| report.disk.as_ref()).unwrap_or(own);
+        let disk = |id| reports.get(id).map_or(own, |report| &report.disk);
         let is_any_low =
             own.space.is_short() || voters.iter().flatten().any(|id| disk(id).space.is_short());
         let is_there = |id: &NodeId| *id == me || reports.get(id).is_some_and(Report::is_recent);
@@ -115,8 +111,7 @@ impl Disks {
         space: impl Fn(&DiskReport) -> DiskSpace,
     ) -> Result<(), Unavailable> {
         let reports = self.reports.lock();
-        // A node of release 0.1.0 reports nothing, and is assumed to have the leader's free space.
-        let report = |id| Some(reports.get(&id)?.disk.as_ref().unwrap_or(own));
+        let report = |id| reports.get(&id).map(|report| &report.disk);
         let disk = |id| if id == me { Some(space(own)) } else { report(id).map(&space) };
         let is_there = |id| id == me || reports.get(&id).is_some_and(Report::is_recent);
         let has_space = |id| is_there(id) && disk(id).is_some_and(|disk| !disk.is_short());
@@ -156,52 +151,39 @@ mod tests {
     }
 
     /// Returns the state after voters 2 to 5 have sent these reports.
-    fn reports(spaces: [Option<DiskSpace>; VOTERS - 1]) -> Disks {
+    fn reports(spaces: [DiskSpace; VOTERS - 1]) -> Disks {
         let disks = Disks::default();
-        (2..)
-            .map(NodeId)
-            .zip(spaces)
-            .for_each(|(voter, disk)| disks.record(voter, disk.map(report)));
+        (2..).map(NodeId).zip(spaces).for_each(|(voter, disk)| disks.record(voter, report(disk)));
         disks
     }
 
     #[test]
     fn writes_continue_while_a_majority_has_free_space_whichever_node_leads() {
-        let [free, short] = [FREE, SHORT].map(Some);
         for (own, others, admitted) in [
-            (FREE, [free, free, free, free], true),
-            (FREE, [free, free, short, short], true),
-            (SHORT, [free, free, free, short], true),
-            (FREE, [free, short, short, short], false),
-            (SHORT, [free, free, short, short], false),
+            (FREE, [FREE, FREE, FREE, FREE], true),
+            (FREE, [FREE, FREE, SHORT, SHORT], true),
+            (SHORT, [FREE, FREE, FREE, SHORT], true),
+            (FREE, [FREE, SHORT, SHORT, SHORT], false),
+            (SHORT, [FREE, FREE, SHORT, SHORT], false),
         ] {
             assert_eq!(reports(others).admit_on(own).is_ok(), admitted, "{own:?} {others:?}");
         }
         let error = Unavailable::DiskFull { free_bytes: 799, reserve_bytes: 800 };
-        assert_eq!(reports([short; 4]).admit_on(FREE), Err(error));
-    }
-
-    #[test]
-    fn among_nodes_that_say_nothing_of_their_disks_the_leaders_decides() {
-        let silent = reports([None; 4]);
-        assert_eq!(silent.admit_on(FREE), Ok(()));
-        assert!(silent.admit_on(SHORT).is_err());
-        assert!(!silent.has_headroom(NodeId(2)) && !silent.is_short(NodeId(2)));
+        assert_eq!(reports([SHORT; 4]).admit_on(FREE), Err(error));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_voter_does_not_count_as_having_free_space() {
-        let [free, short] = [FREE, SHORT].map(Some);
-        let disks = reports([free, free, short, free]);
+        let disks = reports([FREE, FREE, SHORT, FREE]);
         tokio::time::advance(2 * REPORT_TTL).await;
-        disks.record(NodeId(2), free.map(report));
+        disks.record(NodeId(2), report(FREE));
         assert!(!disks.has_headroom(NodeId(3)));
         // Voters 1 and 2 have free space, 4 had none, and the reports of 3 and 5 have expired.
         assert!(disks.admit_on(FREE).is_err());
-        disks.record(NodeId(3), free.map(report));
+        disks.record(NodeId(3), report(FREE));
         assert_eq!(disks.admit_on(FREE), Ok(()));
         // Silent voters do not block writes while no disk is known to be low on space.
-        let calm = reports([free; 4]);
+        let calm = reports([FREE; 4]);
         tokio::time::advance(2 * REPORT_TTL).await;
         assert_eq!(calm.admit_on(FREE), Ok(()));
     }
@@ -209,7 +191,7 @@ mod tests {
     #[test]
     fn headroom_is_more_than_the_reserve() {
         let just = DiskSpace { free_bytes: 999, ..FREE };
-        let disks = reports([Some(FREE), Some(just), Some(SHORT), None]);
+        let disks = reports([FREE, just, SHORT, SHORT]);
         let plenty = [2, 3, 4, 5, 6].map(|voter| disks.has_headroom(NodeId(voter)));
         assert_eq!(plenty, [true, false, false, false, false]);
     }

@@ -25,7 +25,7 @@ pub struct Reports<R> {
 pub struct NodeReport<R> {
     /// The node's name.
     pub name: String,
-    /// Its report. `None` if the node did not respond, or runs an older release.
+    /// Its report. `None` if the node did not respond.
     pub report: Option<R>,
 }
 

@@ -162,7 +162,6 @@ pub enum Restore {
 /// Builds the part that ends one shard, whose group has the time `time_ms`.
 ///
 /// A backup has no use for the part's cursor, so its counter holds the shard's own time, or 0.
-/// Older releases ignore it there, whereas they could not decode [`End::times_ms`].
 pub fn final_part(time_ms: u64, mut end: End) -> Part {
     let parts = end.times_ms.pop().map_or(0, |(_, shard_ms)| shard_ms);
     Part { next: Cursor { parts, ..Cursor::default() }, time_ms, end: Some(end), ..Part::default() }

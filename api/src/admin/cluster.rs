@@ -145,8 +145,7 @@ pub struct Step {
 pub struct Overview {
     /// The topology version, which grows with every change of nodes, replicas or settings.
     pub version: u64,
-    /// The cluster version, which determines the formats in use. It is 0 while a node may run
-    /// release 0.1.0.
+    /// The cluster version, which determines the formats in use.
     pub level: u32,
     /// The cluster's settings.
     pub settings: Settings,

@@ -40,9 +40,8 @@ use crate::cluster::{GroupState, WarningCode};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Notice {
     /// The code of a cluster's warning, or `auth`, `history`, `snapshot`, `lease`, `repair`,
-    /// `slow_link`, `slow_leader`, `certificate`, `quota`, `too_few_zones`, `zones_pending`,
-    /// `leader_zone_empty`, `spare_nodes`, `unused_group`, `upgrade_open`, `removed_seed` or
-    /// `config_edited`.
+    /// `slow_link`, `slow_leader`, `certificate`, `quota`, `too_few_zones`, `leader_zone_empty`,
+    /// `spare_nodes`, `unused_group`, `upgrade_open`, `removed_seed` or `config_edited`.
     pub code: String,
     /// What the operator should know.
     pub message: String,

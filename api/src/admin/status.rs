@@ -37,11 +37,10 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// All groups with a replica on this node.
     pub groups: Vec<GroupStatus>,
-    /// The overview of the whole cluster. It is absent until the node belongs to a cluster, and in
-    /// release 0.1.0.
+    /// The overview of the whole cluster. It is absent until the node belongs to a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Overview>,
-    /// The state of access control on the node. It is absent only in release 0.1.0.
+    /// The state of access control on the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "AuthStatus", !skip_serializing_if))]
     pub auth: Option<AuthStatus>,
@@ -65,14 +64,13 @@ impl ConfigEdits {
     }
 }
 
-/// The fields of `/v1/status` that are newer than [`Status`]. A node of an older release sends
-/// none of them.
+/// The fields of `/v1/status` that [`Status`] lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Diagnostics {
-    /// The release that the node runs, such as `0.4.0`. Releases up to 0.3.0 do not report it.
+    /// The release that the node runs, such as `0.7.0`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
     /// Whether the node was compiled without optimization, and so serves several times more slowly.

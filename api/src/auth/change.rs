@@ -289,14 +289,6 @@ fn token(hash: TokenHash, role: &str, name: Option<&str>, created_ms: u64) -> To
 }
 
 impl Change {
-    /// Returns the cluster version that the change requires.
-    pub fn cluster_version(&self) -> u32 {
-        match self {
-            Self::PutUser { .. } | Self::DeleteUser(_) => crate::version::USERS,
-            _ => crate::version::AUTH,
-        }
-    }
-
     /// Validates the change by itself, without the auth store. The error is a message for users.
     pub fn check(&self) -> Result<(), String> {
         match self {

@@ -218,16 +218,6 @@ fn the_outcomes_of_cluster_version_four_never_change() {
 }
 
 #[test]
-fn a_number_or_a_push_needs_cluster_version_six_at_any_depth() {
-    let number = Txn { then: Vec::new(), ..guarded_push() };
-    let push = Txn { compare: Vec::new(), ..guarded_push() };
-    for nested in [number, push] {
-        let txn = Txn { otherwise: vec![TxnOp::Txn(nested)], ..Txn::default() };
-        assert_eq!(Action::Txn(txn).cluster_version(), 6);
-    }
-}
-
-#[test]
 fn the_deepest_transaction_decodes_and_no_deeper_one() {
     let nest = |txn, _| Txn { then: vec![TxnOp::Txn(txn)], ..Txn::default() };
     let decodes =

@@ -4,6 +4,7 @@ use fuzz::{Taken, Target};
 
 use crate::moves::{Cursor, End, MoveOp, MovedRow, Part};
 use crate::payload::Prepare;
+use crate::replay::PayloadFormat;
 use crate::reshard::{Size, Watermark};
 use crate::topology::{self, TopologyChange};
 use crate::{
@@ -90,7 +91,7 @@ pub(super) fn entries() -> [(Content, u8, String); 13] {
 #[test]
 fn the_entries_of_cluster_version_two_never_change() {
     for (content, kind, body) in entries() {
-        let payload = Payload::encode(7, &content);
+        let payload = Payload::encode_as(PayloadFormat::Unmetered, 7, &content);
         assert_eq!(hex::encode(&payload.0), format!("01{kind:02}{:016}{body}", 7).replace(' ', ""));
         assert_eq!(payload.decode(), Ok((7, content)));
     }
@@ -106,7 +107,7 @@ fn the_entries_of_cluster_version_two_never_change() {
         assert_eq!(encoded, format!("{name:?}"));
         assert_eq!(topology::decode(&encoded), Ok(TopologyChange::RaiseTo(version)));
     }
-    let unsupported = topology::encode(&TopologyChange::RaiseTo(crate::version::LATEST + 1));
+    let unsupported = topology::encode(&TopologyChange::RaiseTo(crate::version::latest() + 1));
     assert!(topology::decode::<TopologyChange>(&unsupported).is_err());
 }
 

@@ -6,14 +6,14 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::codec::{Malformed, Reader};
 use crate::command::Operation;
 use crate::encode::Encode;
-use crate::limits::{KEY_BYTES_MAX_V3, VALUE_BYTES_HARD_MAX};
+use crate::limits::VALUE_BYTES_HARD_MAX;
 use crate::load::Load;
 use crate::row::{LeaseId, Lifetime};
 use crate::txn::Txn;
-use crate::{Fingerprint, encode_enum, encode_struct, version};
+use crate::{Fingerprint, encode_enum, encode_struct};
 
 /// Follows the tags of [`Operation`]. After it come a byte for [`Action::grows_state`], and the
-/// action. A plain write keeps the encoding of its operation, which older releases can read.
+/// action. A plain write has only the encoding of its operation.
 pub(super) const EXTENDED: u8 = 7;
 
 /// What a command does in its shard.
@@ -200,20 +200,6 @@ impl Action {
             Self::Write { operation, .. } => operation.key(),
             Self::Maintain(Maintenance::ExpireKey(key)) => key,
             _ => b"",
-        }
-    }
-
-    /// The [cluster version](crate::version) that the action requires.
-    pub fn cluster_version(&self) -> u32 {
-        match self.as_plain() {
-            Some(operation) if operation.key().len() > KEY_BYTES_MAX_V3 => version::LONG_KEYS,
-            Some(operation) => operation.cluster_version(),
-            None => match self {
-                Self::Maintain(Maintenance::DiscardHistory(_)) => version::TRIM_NEWEST,
-                Self::Lease(LeaseOp::RevokeWithin { .. }) => version::SCOPED_REVOKE,
-                Self::Txn(txn) => txn.cluster_version(),
-                _ => version::COORDINATION,
-            },
         }
     }
 

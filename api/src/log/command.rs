@@ -262,13 +262,6 @@ impl Operation {
         }
     }
 
-    /// Returns the [cluster version](crate::version) that this operation requires.
-    pub fn cluster_version(&self) -> u32 {
-        let is_new = matches!(self, Self::Increment { .. })
-            || matches!(self.condition(), Some(Condition::Among(_) | Condition::NotAmong(_)));
-        if is_new { crate::version::INCREMENT } else { 0 }
-    }
-
     /// Hashes the operation together with the collection's *name*, so that a retry still matches
     /// after the collection was dropped and created again. The entry node's settings are left out,
     /// so that a retry through another node matches too.

@@ -26,8 +26,7 @@ use crate::{CollectionId, Epoch, Header, Outcome, RowKind, ShardId, ShardSet, en
 /// The maximum length of a row's storage key, which is LMDB's limit with pages of 4 KiB.
 pub const STORAGE_KEY_BYTES_MAX: usize = 1_982;
 
-/// Set in an encoded version if the row's attributes follow. A row without any keeps the encoding
-/// that older releases read.
+/// Set in an encoded version if the row's attributes follow.
 const HAS_ATTRIBUTES: u64 = 1 << 63;
 
 /// The tags that say how a part ends. Only cluster version 5 has the last.

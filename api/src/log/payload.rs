@@ -12,8 +12,8 @@ use crate::encode::Encode;
 use crate::id::{CollectionId, ConfigVersion, Epoch, MoveId, ShardId};
 use crate::limits::{BATCH_COMMANDS_MAX, COLLECTIONS_MAX, SHARDS};
 use crate::moves::MoveOp;
+use crate::replay::PayloadFormat;
 use crate::reshard::Watermark;
-use crate::version::{KEPT_IDS, METERED_ENTRIES};
 
 /// The encoded content of one log entry. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -82,9 +82,6 @@ pub struct Prepare {
     pub collections: Vec<Option<bool>>,
 }
 
-const VERSION: u8 = 1;
-const VERSION_METERED: u8 = 2;
-const VERSION_KEEPING_IDS: u8 = 3;
 const KIND_COMMANDS: u8 = 1;
 const KIND_ASSIGN: u8 = 2;
 const KIND_FENCE: u8 = 3;
@@ -98,32 +95,17 @@ const KIND_SKIP_TIME: u8 = 9;
 impl Payload {
     /// Encodes `content` with the leader's timestamp.
     pub fn encode(time_ms: u64, content: &Content) -> Self {
-        Self::encode_for(0, time_ms, content)
+        Self::encode_as(PayloadFormat::KeepingIds, time_ms, content)
     }
 
-    /// Like [`Self::encode`], in the newest format that a cluster of this version can apply.
-    pub fn encode_for(cluster_version: u32, time_ms: u64, content: &Content) -> Self {
+    /// Like [`Self::encode`], in a chosen format. Tests of the replay use the older ones.
+    pub fn encode_as(format: PayloadFormat, time_ms: u64, content: &Content) -> Self {
         let mut buf = BytesMut::with_capacity(content.size_hint());
-        buf.put_u8(match cluster_version {
-            KEPT_IDS.. => VERSION_KEEPING_IDS,
-            METERED_ENTRIES.. => VERSION_METERED,
-            _ => VERSION,
-        });
+        buf.put_u8(format as u8);
         buf.put_u8(content.kind());
         buf.put_u64(time_ms);
         content.encode_body(&mut buf);
         Self(buf.freeze())
-    }
-
-    /// Whether all stored rows that the entry touches count towards its bounds, by their size. The
-    /// entry must say so itself, because a data group's state does not know the cluster version.
-    pub fn is_metered(&self) -> bool {
-        self.0.first() >= Some(&VERSION_METERED)
-    }
-
-    /// Whether the group evicts no request ids from this entry on.
-    pub fn keeps_ids(&self) -> bool {
-        self.0.first() >= Some(&VERSION_KEEPING_IDS)
     }
 
     /// Returns the leader's timestamp without decoding the content.
@@ -136,7 +118,7 @@ impl Payload {
     pub fn decode(&self) -> Result<(u64, Content), Malformed> {
         let mut reader = Reader::new(self.0.clone());
         let version = reader.u8("payload version")?;
-        if !matches!(version, VERSION..=VERSION_KEEPING_IDS) {
+        if !PayloadFormat::ALL.map(|format| format as u8).contains(&version) {
             return Err(Malformed::UnknownTag { field: "payload version", tag: version.into() });
         }
         let kind = reader.u8("payload kind")?;

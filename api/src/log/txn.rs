@@ -10,9 +10,8 @@ mod result;
 use bytes::Bytes;
 
 use crate::command::Operation;
-use crate::limits::TXN_OPS_MAX;
 use crate::row::{KeyRange, LeaseId, Lifetime};
-use crate::{encode_enum, encode_struct, version};
+use crate::{encode_enum, encode_struct};
 
 pub use check::InvalidTxn;
 pub use push::Push;
@@ -257,22 +256,6 @@ impl Txn {
     /// Whether either branch writes a row.
     pub fn grows_state(&self) -> bool {
         self.all_ops().any(|op| matches!(op, TxnOp::Write { .. } | TxnOp::Push(_)))
-    }
-
-    /// The [cluster version](crate::version) from which all nodes can decode it.
-    pub fn decodable_from(&self) -> u32 {
-        let is_numeric = |compare: &Compare| matches!(compare.operand, Operand::Number(_));
-        if self.all_compares().any(is_numeric) || self.all_pushes().next().is_some() {
-            version::NUMBER_AND_PUSH
-        } else {
-            version::COORDINATION
-        }
-    }
-
-    /// The cluster version from which it may be in the log.
-    pub(crate) fn cluster_version(&self) -> u32 {
-        let for_width = if self.width() > TXN_OPS_MAX { version::WIDE_TXNS } else { 0 };
-        self.decodable_from().max(for_width)
     }
 
     /// The length of all its keys and values.

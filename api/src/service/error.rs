@@ -430,8 +430,8 @@ fn upgrade_pending_text(old_nodes: &[String]) -> String {
             .to_owned();
     }
     format!(
-        "the cluster cannot do that while {} may run an older release; upgrade and start them. \
-         A lost node can be started empty under its old name, or removed if it is the last of them",
+        "the cluster cannot do that while {} may run an older release; upgrade and start them, or \
+         remove those that are lost",
         old_nodes.join(", ")
     )
 }

@@ -87,7 +87,7 @@ pub type Reporter = Box<dyn Fn(Topic) -> Option<Bytes> + Send + Sync>;
 pub struct PeerReport {
     /// The node's name.
     pub node: String,
-    /// What its [`Reporter`] wrote. `None` if the node did not respond, or runs an older release.
+    /// What its [`Reporter`] wrote. `None` if the node did not respond.
     pub body: Option<Bytes>,
 }
 

@@ -29,9 +29,6 @@ pub(crate) async fn change(
 ) -> Result<Changed, RequestError> {
     let cluster = router.node.cluster()?;
     let end = Instant::now() + call.timeout;
-    router.require_version(&cluster, change.cluster_version(), call.timeout).await?;
-
-    let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
     let (outcome, _) = router.meta_write(&cluster, call, change.clone()).await?;
     if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
         return Err(change.to_error(outcome.verdict));
@@ -55,7 +52,8 @@ async fn has_auth_version(router: &Router, cluster: &Cluster, node: NodeId, vers
     loop {
         let has = match cluster.peer(node) {
             Some(peer) => router.node.greet(&peer).await.map(|hello| hello.rights_version),
-            None => cluster.meta().ok().map(|meta| meta.auth.version()),
+            None if node == cluster.me => cluster.meta().ok().map(|meta| meta.auth.version()),
+            None => None,
         };
         match has {
             Some(has) if has < version => sleep(PROPAGATION_POLL_INTERVAL).await,

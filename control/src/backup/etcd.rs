@@ -16,7 +16,7 @@ use api::collection::Layout;
 use api::query::Read;
 use api::service::{Call, Consistency, EtcdSnapshot, RequestError};
 use api::wire::peer;
-use api::{GroupId, NodeId, Unavailable, version};
+use api::{GroupId, NodeId, Unavailable};
 use backup::FRAMES_WAIT_MAX;
 use raft::Target;
 use raft::group::access::Access;
@@ -63,11 +63,6 @@ impl Control {
             };
 
             let group = cluster.meta()?.owner(target.shard(b"")).ok_or(RequestError::NoGroups)?;
-            if matches!(cluster.access(group), Ok(Access::Remote(_))) {
-                let timeout = steps.read().timeout;
-                self.router.require_version(cluster, version::ETCD_SNAPSHOTS, timeout).await?;
-            }
-
             match bounded(&self.node, self.start_download(cluster, group, target)).await {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(_) if steps.read().timeout > 2 * RETRY_INTERVAL => sleep(RETRY_INTERVAL).await,

@@ -115,7 +115,6 @@ async fn release_on(spools: &Spools, id: BackupId, node: NodeId) {
     let Ok(mut client) = client(cluster, node, |peer| &peer.read) else { return };
     let route = Some(cluster.route(GroupId::META, node));
     let request = peer::ReleaseRequest { route, id: id.0.to_vec().into() };
-    // Nodes of release 0.2.0 lack this call.
     let _best_effort = timeout(RELEASE_TIMEOUT, client.release(request)).await;
 }
 

@@ -38,8 +38,8 @@ use state::data::moves::Stage;
 
 use self::sender::{Batch, PartSender};
 use super::{client, leader, unavailable};
-use crate::Control;
 use crate::sharding::lifecycle;
+use crate::{Control, minimum_version};
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::node::Node;
@@ -53,9 +53,6 @@ const ITEMS_PER_ENTRY: usize = 1_000;
 
 /// How many roles go into one entry. Roles are far larger than the other items.
 const ROLES_PER_ENTRY: usize = 8;
-
-const OUTDATED: &str = "a node of the new cluster runs an older release; upgrade all nodes, empty \
-                        their data directories, and restore again";
 
 const NOT_AWAITED: &str = "the cluster is restoring another backup, or has finished its restore; \
                            run `rdb restore` on one node only, and start this one with `rdb node`";
@@ -100,10 +97,6 @@ impl Control {
         bump: Option<u64>,
     ) -> Result<(), String> {
         let cluster = &self.wait_for_bootstrap().await;
-        // The version is lower if a node of an older release has bootstrapped the cluster.
-        if meta_state(cluster)?.topology.cluster_version < version::KEPT_IDS {
-            return Err(OUTDATED.to_owned());
-        }
         // Several nodes may have been started with a backup, but the bootstrap adopts only one.
         if meta_state(cluster)?.topology.restoring != Some(manifest.id) {
             return Err(NOT_AWAITED.to_owned());
@@ -147,10 +140,11 @@ impl Control {
         loop {
             if let Some(cluster) = self.node.groups.cluster() {
                 if cluster.meta().is_ok_and(|meta| meta.cluster().is_some()) {
+                    minimum_version::wait(&cluster).await;
                     return cluster;
                 }
 
-                let nodes = cluster.outdated(version::LATEST).join(", ");
+                let nodes = cluster.outdated(version::latest()).join(", ");
                 if !nodes.is_empty() && reported.elapsed() > REPORT_INTERVAL {
                     let why = "they are down, or run an older release; start or upgrade them";
                     tracing::warn!(nodes, why, "the restore waits for other nodes");

@@ -20,9 +20,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use api::GroupId;
 use api::schedule::{NodeBackups, StoredBackup};
 use api::service::{Check, RequestError};
-use api::{GroupId, version};
 use archive::{
     Destination, ErrorKind, Overview, Policies, Policy, Recipient, Retention, STALL_TIMEOUT,
     StoreOptions, Stored,
@@ -240,9 +240,7 @@ impl Scheduler {
         to: &dyn Destination,
         newest: &Stored,
     ) -> Result<(), archive::Error> {
-        if cluster.topology().cluster_version < version::BACKUP_POLICIES {
-            tracing::info!("keeping expired backups until all nodes are upgraded");
-        } else if let Some(retention) = self.policies(node, cluster, to).await?.retention() {
+        if let Some(retention) = self.policies(node, cluster, to).await?.retention() {
             let kept = retention.apply(to, newest).await?;
             self.status.send_modify(|status| status.kept = kept);
         }

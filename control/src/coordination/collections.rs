@@ -33,7 +33,6 @@ impl Collections for Control {
         let (created, replay) = if wanted == Settings::default() {
             router.meta_write(cluster, steps.write(), CreateCollection(name.clone())).await?
         } else {
-            router.require_version(cluster, version::COORDINATION, steps.read().timeout).await?;
             let create = CatalogChange::Create { name: name.clone(), settings: wanted };
             router.meta_write(cluster, steps.write(), create).await?
         };
@@ -124,7 +123,6 @@ impl Collections for Control {
     ) -> Result<Ack, RequestError> {
         let cluster = &self.node.cluster()?;
         let steps = Steps::new(call);
-        self.router.require_version(cluster, version::COORDINATION, steps.read().timeout).await?;
         let change = CatalogChange::SetHistory { name: name.clone(), history, if_unset: false };
         let (result, replay) = self.router.meta_write(cluster, steps.write(), change).await?;
         match result.verdict {
@@ -148,7 +146,11 @@ impl Collections for Control {
     ) -> Result<Ack, RequestError> {
         let cluster = &self.node.cluster()?;
         let steps = Steps::new(call);
-        self.router.require_version(cluster, version::QUOTAS, steps.read().timeout).await?;
+        // In tests of upgrades, quotas stand in for a feature of the next release.
+        if failpoints::next_release::is_active() {
+            self.router.require_version(cluster, version::latest(), steps.read().timeout).await?;
+        }
+
         let change = CatalogChange::SetQuota { name: name.clone(), bytes };
         let (result, replay) = self.router.meta_write(cluster, steps.write(), change).await?;
         if result.verdict == Verdict::NotFound {

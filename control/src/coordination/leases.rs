@@ -62,23 +62,9 @@ impl Leases for Control {
         id: LeaseId,
         scope: Scope,
     ) -> Result<Revised, RequestError> {
-        let steps = Steps::new(call);
-        let op = LeaseOp::RevokeWithin { id, scope: scope.clone() };
-        match self.change_lease(steps.write(), &collection, op).await {
-            Ok(Granted { revision, replay, .. }) => return Ok(Revised { revision, replay }),
-            Err(RequestError::UpgradePending { .. }) => {}
-            Err(error) => return Err(error),
-        }
-
-        // Older replicas cannot check the scope. This check misses a row that is bound meanwhile.
-        match self.lease(steps.read(), collection.clone(), id, true).await {
-            Ok(lease) if !scope.covers(&lease.keys) => Err(RequestError::LeaseOutOfScope),
-            // If the lease is gone, this may be a retry, which must get its first result.
-            Ok(_) | Err(RequestError::NoSuchLease { .. }) => {
-                self.revoke_lease(steps.write(), collection, id).await
-            }
-            Err(error) => Err(error),
-        }
+        let op = LeaseOp::RevokeWithin { id, scope };
+        let revoked = self.change_lease(Steps::new(call).write(), &collection, op).await?;
+        Ok(Revised { revision: revoked.revision, replay: revoked.replay })
     }
 
     async fn lease(

@@ -31,7 +31,6 @@ use api::service::{
     LockState, Locks, RequestError, Transaction, Watch, WatchRequest,
 };
 use api::txn::{Compare, Keep, OpResult, Operand, RangeRead, Relation, Txn, TxnOp, TxnOutcome};
-use api::version::WITHDRAWALS;
 use api::watch::EventKind;
 use api::{Condition, Operation, limits};
 use runtime::detached;
@@ -121,13 +120,7 @@ impl Locks for Control {
             return state.map_err(unknown);
         }
 
-        // A node of an older release serves a retry without the write of LOCK-4.
-        let version = self.node.cluster().map_or(0, |cluster| cluster.topology().cluster_version);
-        if !may_be_retried || version >= WITHDRAWALS {
-            self.delete_version(&steps, &request.lock, key, joined.revision)
-                .await
-                .map_err(unknown)?;
-        }
+        self.delete_version(&steps, &request.lock, key, joined.revision).await.map_err(unknown)?;
         Err(steps.unknown())
     }
 

@@ -8,7 +8,7 @@ use api::collection::Layout;
 use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::service::{Call, Consistency, RequestError, Transacted, Transaction};
 use api::txn::{TxnOutcome, TxnResults};
-use api::{GroupId, Unavailable, version};
+use api::{GroupId, Unavailable};
 use raft::{Router, Target};
 use runtime::account::Account;
 use runtime::detached;
@@ -60,13 +60,6 @@ async fn evaluate(
     steps: &Steps,
     transaction: &Transaction,
 ) -> Result<Option<Transacted>, RequestError> {
-    // The query may go to another node, which must be able to decode it.
-    let required = transaction.txn().decodable_from();
-    if required > version::COORDINATION {
-        let cluster = router.node.cluster()?;
-        router.require_version(&cluster, required, steps.read().timeout).await?;
-    }
-
     let name = transaction.collection();
     loop {
         let found = router.resolve(steps.read(), name).await?;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use api::action::Maintenance;
 use api::collection::{Layout, Retention};
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, HISTORY_SHORT, SHARDS};
-use api::{CollectionId, ConfigVersion, Content, ShardId, Unavailable, version};
+use api::{CollectionId, ConfigVersion, Content, ShardId, Unavailable};
 use disk::Fault;
 use state::summary::OldestChange;
 use state::{MetaState, Partition, View};
@@ -64,10 +64,6 @@ impl Maintainer<'_> {
 
     async fn adjust_history(&self, catalog: &Mutex<Catalog>) -> StepResult {
         let meta = self.cluster.meta()?;
-        if meta.topology.cluster_version < version::COORDINATION {
-            return Ok(Step::Idle);
-        }
-
         catalog.lock().update(&meta);
         let now_ms = self.group.now_ms();
         if self.group.admit_bytes(0).is_err() {
@@ -126,7 +122,6 @@ impl Maintainer<'_> {
         let mut trims = Vec::new();
         let space_limit = self.space_limit();
         let horizon_ms = self.router.node.history_horizon_ms(self.group.gid).unwrap_or(0);
-        let can_trim_newest = self.cluster.topology().cluster_version >= version::TRIM_NEWEST;
 
         for (collection, mut stored) in catalog.stored(view)? {
             let space_limit = space_limit.filter(|limit| stored.bytes > *limit);
@@ -139,7 +134,7 @@ impl Maintainer<'_> {
                 self.warn(name, &stored, now_ms.saturating_sub(before_ms), space_limit);
             }
 
-            let includes_newest = can_trim_newest && hard_limit.is_some();
+            let includes_newest = hard_limit.is_some();
             for (shard, oldest) in stored.oldest {
                 let partition = Partition { shard, collection };
                 let metadata = view.summary().metadata(partition);

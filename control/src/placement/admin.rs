@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use api::cluster::{AdminOp, AdminRequest, AdminResponse, Handover, Plan};
 use api::service::{Call, RequestError};
 use api::topology::{GroupState, State, Topology, TopologyChange, VOTERS_MIN};
-use api::version;
 use api::{GroupId, NodeId, Verdict};
 
 use super::health::Health;
@@ -50,7 +49,9 @@ pub(crate) async fn execute(
         AdminOp::Remove(name) => mark(&topology, name, State::Leaving)?,
         AdminOp::Set(values) => (settings::change(values, request.placement())?, None),
         AdminOp::BalanceLeaders => {
-            return balance(&cluster, &topology, &health, dry_run).await.map(Into::into);
+            let handovers = move_leaders(&cluster, &topology, &health, dry_run).await;
+            let plan = Plan { version: topology.version, dry_run, handovers, ..Plan::default() };
+            return Ok(plan.into());
         }
         _ => {
             let resharded = sharding::admin::execute(router, &cluster, call, request, dry_run);
@@ -63,20 +64,6 @@ pub(crate) async fn execute(
     };
 
     let name = node.map(|id| cluster.name(id)).unwrap_or_default();
-    let required = required_version(&change);
-    let mut nodes = cluster.outdated(required);
-    if matches!(op, AdminOp::Remove(_)) && node.is_some_and(|id| !health.is_reachable(id)) {
-        nodes.retain(|other| *other != name);
-    }
-    if !nodes.is_empty() {
-        return Err(RequestError::UpgradePending { nodes });
-    }
-
-    // Every change raises the version to `NODE_CHANGES` by itself.
-    let needs_raise = required > version::NODE_CHANGES;
-    if needs_raise {
-        topology.apply(&TopologyChange::RaiseTo(required));
-    }
     let future = simulate(&mut topology, &health, &change, &name)?;
     let mut response = describe(&topology, &future, node, dry_run);
     if request.placement().auto_groups.is_some() {
@@ -84,9 +71,6 @@ pub(crate) async fn execute(
     }
 
     if !dry_run {
-        if needs_raise {
-            router.require_version(&cluster, required, call.timeout).await?;
-        }
         let (outcome, _) = router.meta_write(&cluster, call, change).await?;
         check_verdict(outcome.verdict, &name)?;
         tracing::info!(?op, placement = ?request.placement(), "accepted an admin operation");
@@ -98,14 +82,6 @@ pub(crate) async fn execute(
         response.plan.handovers = move_leaders(&cluster, &topology, &health, dry_run).await;
     }
     Ok(response)
-}
-
-fn required_version(change: &TopologyChange) -> u32 {
-    match change {
-        TopologyChange::Configure { .. } => version::ZONES,
-        TopologyChange::Shrink(_) => version::NODE_ROLES,
-        _ => version::NODE_CHANGES,
-    }
 }
 
 /// Describes the replica changes that lead from `now` to `future`, and their risks.
@@ -124,17 +100,6 @@ fn describe(
     });
     response.warnings = risk::warnings(now, future);
     response
-}
-
-async fn balance(
-    cluster: &Cluster,
-    topology: &Topology,
-    health: &Health,
-    dry_run: bool,
-) -> Result<Plan, RequestError> {
-    cluster.check_supported(version::RESHARDING)?;
-    let handovers = move_leaders(cluster, topology, health, dry_run).await;
-    Ok(Plan { version: topology.version, dry_run, handovers, ..Plan::default() })
 }
 
 /// Starts the leadership transfers that the policy wants, or only lists them.

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use api::limits::CONTROLLERS_MAX;
+use api::limits::{CONTROLLERS_MAX, NODES_MAX};
 use api::topology::TopologyChange;
-use api::version;
 
 use raft::group::view::Cluster;
 use raft::request::router::Router;
@@ -16,10 +15,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) async fn run(router: &Router, cluster: &Cluster) {
     let node = cluster.me;
     let controller = router.node.options.controller;
-    let mut views = cluster.subscribe();
     while cluster.topology().nodes.get(&node).is_some_and(|record| record.controller != controller)
     {
-        drop(views.wait_for(|view| view.topology.cluster_version >= version::NODE_ROLES).await);
         if !matches!(
             router.change(cluster, TopologyChange::Control { node, controller }).await,
             Ok(true)
@@ -27,8 +24,7 @@ pub(crate) async fn run(router: &Router, cluster: &Cluster) {
             tracing::warn!(
                 "node.controller has not taken effect yet: it needs a meta group majority, enough \
                  other nodes for the data, and a cluster within the limits of {CONTROLLERS_MAX} \
-                 controllers and {} nodes",
-                cluster.topology().nodes_max()
+                 controllers and {NODES_MAX} nodes"
             );
             tokio::time::sleep(RETRY_PAUSE).await;
         }

@@ -135,7 +135,7 @@ impl Driver<'_> {
                 let confirmed = group.reader.read_index(false, INTERNAL_CALL.timeout).await?;
                 let report =
                     TopologyChange::Settled { group: group.gid, version: placement.version };
-                let still_leads = confirmed.leader == Some(leader);
+                let still_leads = confirmed.leader == leader;
                 Ok(Step::after(still_leads && router.change(cluster, report).await?))
             }
         }

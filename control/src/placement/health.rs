@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::topology::{State, Topology, TopologyChange, Zone};
-use api::{GroupId, NodeId, majority, version};
+use api::{GroupId, NodeId, majority};
 use raft::Node;
 use raft::group::view::Cluster;
 use space::Work;
@@ -124,9 +124,6 @@ impl Health {
     /// Returns the changes that would record the zones that the nodes report. A node that is
     /// unreachable keeps its recorded zone.
     pub(super) fn zone_changes(&self, topology: &Topology) -> Vec<TopologyChange> {
-        if topology.cluster_version < version::ZONES {
-            return Vec::new();
-        }
         let changed = self.zones.iter().filter(|(id, zone)| topology.zone(**id) != zone.as_ref());
         changed.map(|(id, zone)| TopologyChange::Zone { node: *id, zone: zone.clone() }).collect()
     }

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 
 use api::cluster::Handover;
 use api::topology::{Placement, State, Topology};
-use api::version;
 use api::{GroupId, NodeId};
 
 use super::health::Health;
@@ -185,8 +184,7 @@ pub(super) fn wanted(
 }
 
 fn known_leaders(cluster: &Cluster, topology: &Topology) -> BTreeMap<GroupId, NodeId> {
-    let groups = topology.groups.keys().filter(|_| topology.cluster_version >= version::NODE_ROLES);
-    groups.filter_map(|gid| Some((*gid, cluster.leader(*gid)?))).collect()
+    topology.groups.keys().filter_map(|gid| Some((*gid, cluster.leader(*gid)?))).collect()
 }
 
 fn with_sources(

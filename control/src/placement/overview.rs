@@ -29,6 +29,7 @@ pub(crate) fn build(node: &Node, cluster: &Cluster) -> Overview {
     let owners = meta.owners();
     let handovers = leaders::named(cluster, &leaders::wanted(cluster, topology, &health));
     let inputs = Inputs {
+        node,
         cluster,
         meta,
         transfers,
@@ -135,6 +136,7 @@ pub(super) fn steps(now: &Topology, future: &Topology) -> Vec<Step> {
 
 /// The state that an overview is computed from.
 struct Inputs<'a> {
+    node: &'a Node,
     cluster: &'a Cluster,
     meta: &'a MetaState,
     topology: &'a Topology,
@@ -228,31 +230,18 @@ impl Inputs<'_> {
 
     fn upgrade_pending(&self) -> Option<String> {
         // Whoever goes back too late may have the older rdbctl, which shows only this warning.
-        let obsolete = Vec::from_iter(self.cluster.obsolete()).join(", ");
-        if !obsolete.is_empty() {
-            return Some(format!(
-                "the release of {obsolete} is too old for cluster version {}; a finished upgrade \
-                 cannot be undone, so upgrade again",
-                self.topology.cluster_version
-            ));
+        if let Some(too_old) = self.node.too_old_warning() {
+            return Some(too_old);
         }
 
-        let old = Some(self.cluster.outdated(version::LATEST).join(", "))
-            .filter(|old| !old.is_empty())?;
-        let waits = match self.names(|id| !self.health.is_reachable(id)) {
-            _ if self.topology.cluster_version >= version::RESHARDING => {
-                "the features of this release are waiting".to_owned()
-            }
-            _ if self.topology.cluster_version >= version::NODE_CHANGES => {
-                "every change of groups is waiting".to_owned()
-            }
-            Some(silent) => format!("the replacement of {silent} is waiting"),
-            None => "every change of nodes is waiting".to_owned(),
-        };
-        Some(format!(
-            "{waits} for {old}, which may run an older release; upgrade them, or remove the last \
-             one if it is dead"
-        ))
+        let has_new_features = version::latest() > version::MINIMUM;
+        let outdated = self.cluster.outdated(version::latest()).join(", ");
+        (has_new_features && !outdated.is_empty()).then(|| {
+            format!(
+                "the features of this release are waiting for {outdated}, which may run an older \
+                 release; upgrade them, or remove those that are dead"
+            )
+        })
     }
 
     fn no_spare(&self) -> Option<String> {

@@ -5,7 +5,6 @@ use failpoints::CrashPoint;
 
 use api::GroupId;
 use api::topology::{TopologyChange, Zone};
-use api::version;
 
 use super::health::Health;
 use super::policy;
@@ -33,10 +32,6 @@ async fn step(router: &Router, cluster: &Cluster, upgrade: &UpgradeWait) -> Step
 
 async fn place(router: &Router, cluster: &Cluster) -> StepResult {
     let topology = cluster.topology();
-    if topology.cluster_version < version::NODE_CHANGES {
-        return Ok(Step::Idle);
-    }
-
     let health = Health::observe(&router.node, cluster, &topology);
     // Zones come first, so that no replica is placed by a zone that is known to be outdated.
     if let Some(change) = health.zone_changes(&topology).pop() {

@@ -16,7 +16,8 @@
 //! * ZONE-2: while all nodes are reachable, no step of balancing puts more of a group's voters
 //!   above their zone's cap.
 //! * ZONE-3: zones and `leader_zone` never prevent a repair or an election.
-//! * ZONE-4: without zones, replicas and leaders are placed as in release 0.3.0.
+//! * ZONE-4: without zones, the rules for zones move no replica or leader, so an upgrade moves no
+//!   data.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,8 +14,7 @@ use api::limits::{GROUPS_MAX, REPLICAS_MAX};
 use api::meta::ReshardResult;
 use api::reshard::{NewGroup, Reshard};
 use api::service::{Call, RequestError};
-use api::topology::{GroupState, Topology, TopologyChange};
-use api::version;
+use api::topology::{GroupState, Topology};
 use api::{GroupId, Verdict};
 use state::MetaState;
 
@@ -45,8 +44,6 @@ pub(crate) async fn execute(
 ) -> Result<AdminResponse, RequestError> {
     let op = request.op();
     let collection = request.collection();
-    let required = collection.map_or(version::RESHARDING, |_| version::DEDICATED_GROUPS);
-    cluster.check_supported(required)?;
     let begun = Instant::now();
     let left = || call.timeout.saturating_sub(begun.elapsed());
 
@@ -54,7 +51,6 @@ pub(crate) async fn execute(
     let mut meta = MetaState::clone(&*cluster.meta()?);
     let health = Health::observe(&router.node, cluster, &meta.topology);
     let (change, named) = change_of(router, cluster, &meta.topology, &health, request)?;
-    Arc::make_mut(&mut meta.topology).apply(&TopologyChange::RaiseTo(required));
     let before = Arc::clone(&meta.topology);
     let mut outcome = meta.reshard(&change, 0);
     if let Reshard::RemoveGroup { group, .. } = change
@@ -69,7 +65,6 @@ pub(crate) async fn execute(
     let is_unknown_group =
         matches!(op, AdminOp::Pin { .. }) && outcome.verdict == Verdict::NotFound;
     if !dry_run && !is_unknown_group {
-        router.require_version(cluster, required, left()).await?;
         let call = Call { timeout: left(), ..call };
         (outcome, _) = router.meta_write(cluster, call, change).await?;
 

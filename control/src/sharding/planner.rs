@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use api::reshard::{NewGroup, Reshard};
 use api::topology::{GroupState, Topology};
-use api::version;
 use api::{GroupId, MoveId};
 use state::meta::sharding::Sharding;
 
@@ -57,10 +56,6 @@ impl Mover<'_> {
     pub(super) async fn plan(&self, state: &PlannerState) -> StepResult {
         let meta = self.cluster.meta()?;
         let topology = &*meta.topology;
-        if topology.cluster_version < version::RESHARDING {
-            return Ok(Step::Idle);
-        }
-
         let has_stable_nodes = state.growth.observe(topology, Instant::now());
         let health = Health::observe(&self.router.node, self.cluster, topology);
         for (group, placement) in topology.data_groups() {

@@ -13,7 +13,7 @@ use api::moves::{MoveOp as MoveStep, Part};
 use api::reshard::{Reshard, Size};
 use api::service::RequestError;
 use api::wire::peer::pull_request::Mode;
-use api::{Content, GroupId, MoveId, version};
+use api::{Content, GroupId, MoveId};
 use state::MetaState;
 use state::data::export::Export;
 use state::data::moves::{Side, Stage};
@@ -180,9 +180,6 @@ impl Mover<'_> {
     /// The source read its time between `pulled_ms` and now, so a slow pull is never mistaken for a
     /// difference.
     async fn align_time(&self, part: &mut Part, pulled_ms: u64) -> Result<(), RequestError> {
-        if self.cluster.meta()?.topology.cluster_version < version::TIME_OFFSETS {
-            return Ok(());
-        }
         let source_ms = part.time_ms;
         if source_ms.saturating_sub(self.group.now_ms()) > CLOCK_TOLERANCE_MS {
             // The import would advance group time too, but expire this group's own rows.

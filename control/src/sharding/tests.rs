@@ -49,7 +49,7 @@ impl Model {
             gids.clone().cycle().map(|gid| ShardOwner { group: Some(gid), epoch: Epoch(0) });
         let meta = MetaState {
             bootstrap: Some(Bootstrap { cluster: ClusterId([1; 16]), shards: SHARDS, groups }),
-            topology: Arc::new(Topology { cluster_version: version::RESHARDING, ..topology }),
+            topology: Arc::new(Topology { cluster_version: version::MINIMUM, ..topology }),
             groups: Arc::new(gids.collect()),
             shards: Arc::new(owners.take(SHARDS.into()).collect()),
             ..MetaState::default()

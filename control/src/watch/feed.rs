@@ -25,10 +25,10 @@ use raft::Node;
 use raft::request::lookup::{self, Freshness};
 use runtime::budget::{MemoryBudget, Reservation};
 
+use super::Subject;
 use super::pace::Pace;
 use super::page;
 use super::subscribers::Subscribers;
-use super::{Subject, across_compactions};
 
 /// How often a feed confirms that the group has a leader, and that its replica is current.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -222,10 +222,9 @@ async fn read_page(
 ) -> Option<FeedPage> {
     let (gid, collection) = key;
     let attempt = |previous| {
-        let read =
-            Read::Changes { range: KeyRange::default(), after: Some(after.clone()), previous };
-        let query =
-            Query { collection, shards: after.shards(), read: across_compactions(node, read) };
+        let range = KeyRange::default();
+        let read = Read::RetainedChanges { range, after: Some(after.clone()), previous };
+        let query = Query { collection, shards: after.shards(), read };
         lookup::send(node, gid, query, freshness, read_deadline(node), Tenant::Feed)
     };
 

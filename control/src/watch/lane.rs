@@ -17,9 +17,9 @@ use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
 use raft::request::lookup::{self, Freshness};
 
+use super::Subject;
 use super::feed::{self, Subscription};
 use super::page::{self, Page};
-use super::{Subject, across_compactions};
 
 /// The pause after a direct read that failed, or that found nothing to subscribe to.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -116,8 +116,14 @@ impl Lane {
         let node = Arc::clone(&subject.node);
         let gid = self.gid;
         let range = subject.range.clone();
-        let read = Read::Changes { range, after: Some(after), previous: subject.previous };
-        let read = if subject.has_started { across_compactions(&node, read) } else { read };
+        let after = Some(after);
+        let previous = subject.previous;
+        // A watch that has started continues across a compaction.
+        let read = if subject.has_started {
+            Read::RetainedChanges { range, after, previous }
+        } else {
+            Read::Changes { range, after, previous }
+        };
         let query = Query { collection: subject.collection, shards: self.shards, read };
         let tenant = subject.tenant;
         let budget = subject.budget.clone();

@@ -32,7 +32,7 @@ use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::row::KeyRange;
 use api::service::{Call, Consistency, RequestError, Tenant, Watch, WatchRequest, WatchStream};
 use api::watch::Positions;
-use api::{CollectionId, GroupId, ShardSet, Unavailable, version};
+use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use raft::{Node, Target};
 use runtime::account::Account;
 use runtime::budget::MemoryBudget;
@@ -206,19 +206,6 @@ fn check_reached(positions: &Positions, replies: &[Reply]) -> Result<(), Request
         }
     }
     Ok(())
-}
-
-/// Makes a read of changes ignore compactions, once all nodes support that.
-fn across_compactions(node: &Node, read: Read) -> Read {
-    let is_supported = node
-        .cluster()
-        .is_ok_and(|cluster| cluster.topology().cluster_version >= version::RETAINED_CHANGES);
-    match read {
-        Read::Changes { range, after, previous } if is_supported => {
-            Read::RetainedChanges { range, after, previous }
-        }
-        other => other,
-    }
 }
 
 /// Reads positions without any events.

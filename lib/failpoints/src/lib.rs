@@ -6,7 +6,7 @@
 //!   calls [`CrashPoint::reached`]. Example: `RDB_CRASH_AT=log-synced:3`.
 //! * A [`preemption`] delays a task in the simulation, so that others overtake it.
 //! * Tiny [`bounds`] let the simulation fill tables and queues.
-//! * Lower cluster [`versions`] let this build play both sides of an upgrade.
+//! * As the [`next_release`], this build plays the other side of an upgrade.
 //!
 //! All compile to nothing without the feature `armed` and debug assertions, so a release
 //! build ignores the variables.
@@ -14,8 +14,8 @@
 pub mod bounds;
 mod crash_point;
 mod injected_bug;
+pub mod next_release;
 pub mod preemption;
-pub mod versions;
 
 pub use crash_point::CrashPoint;
 pub use injected_bug::InjectedBug;

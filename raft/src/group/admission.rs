@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use api::version::DELETE_ADMISSION;
 use api::{ApplyError, Command, Content, GroupId, Unavailable};
 use space::{DELETE_BYTES_MAX, DeleteCost, Work, WriteCost};
 use state::cost::{self, UnappliedValues};
@@ -45,9 +44,6 @@ impl Shared {
     pub(crate) async fn admit_costs(&self, commands: &mut Vec<Bytes>) -> Rejected {
         let view = self.cluster.view();
         let budget = self.space.budget(self.gid, self.cluster.me, view.voters(self.gid));
-        // Older releases can read only this result, which they retry too.
-        let is_upgraded = view.topology.cluster_version >= DELETE_ADMISSION;
-        let error = if is_upgraded { ApplyError::NoSpace } else { ApplyError::Overloaded };
         drop(view);
 
         let mut places = Vec::new();
@@ -66,7 +62,7 @@ impl Shared {
             }
             self.space.count_system_rows(self.gid, key_bytes.values().sum());
         }
-        Rejected::remove(commands, places, error)
+        Rejected::remove(commands, places, ApplyError::NoSpace)
     }
 
     /// Estimates each command that needs it. A fault is left for applying to find.

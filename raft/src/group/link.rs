@@ -51,20 +51,16 @@ pub(crate) struct TransferAttempts {
 }
 
 impl Link {
-    /// Returns the member's connections. Fails if the view does not have the member, if it does not
-    /// support the cluster version, or if this replica is at fault and must stay silent.
+    /// Returns the member's connections. Fails if the cluster has none to it, or if this replica is
+    /// at fault and must stay silent.
     pub fn peer(&self) -> Result<Arc<Peer>, Unreachable<Types>> {
-        let unknown = || Unreachable::from_string(format!("node {} is not a member", self.to));
         let cluster = &self.network.cluster;
         if cluster.view().standing.is_silent(self.network.group) {
             return Err(Unreachable::from_string("this node is stalled"));
         }
-        let peer = cluster.peer(self.to).ok_or_else(unknown)?;
-        if peer.contact.response().is_some_and(|hello| !cluster.view().is_supported_by(&hello)) {
-            let why = format!("{} runs an older release than the cluster; upgrade it", peer.name);
-            return Err(Unreachable::from_string(why));
-        }
-        Ok(peer)
+
+        let absent = || format!("node {} is not a member, or its release is too old", self.to);
+        cluster.peer(self.to).ok_or_else(|| Unreachable::from_string(absent()))
     }
 
     /// Returns a check of whether this node is still the leader, according to the last vote in its

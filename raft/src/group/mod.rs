@@ -273,7 +273,7 @@ impl Group {
         if !read_index::are_majority(membership?.get_joint_config(), cluster.me, follower) {
             return None;
         }
-        ReadIndex::if_confirmed(named.ok()?, vote.leader_id)?.entry()
+        ReadIndex::if_confirmed(named.ok()?, vote.leader_id).map(|read| read.entry())
     }
 
     /// Returns the bytes appended to the log since the last snapshot, or since the process started.
@@ -446,8 +446,7 @@ impl Shared {
 
     /// Stamps and encodes an entry that this node proposes.
     pub(crate) fn payload(&self, content: &Content) -> Payload {
-        let cluster_version = self.cluster.view().topology.cluster_version;
-        Payload::encode_for(cluster_version, self.stamp_ms(content.earliest_ms()), content)
+        Payload::encode(self.stamp_ms(content.earliest_ms()), content)
     }
 
     /// The wall time that this node's clock and those of a majority support.

@@ -22,14 +22,13 @@ use crate::consensus::{LeaderId, LogId};
 pub struct ReadIndex {
     /// The entry's index in the log.
     pub index: u64,
-    /// The leader that appended the entry. `None` if that leader runs an older release, which does
-    /// not report it.
-    pub leader: Option<LeaderId>,
+    /// The leader that appended the entry.
+    pub leader: LeaderId,
 }
 
 impl From<LogId> for ReadIndex {
     fn from(entry: LogId) -> Self {
-        Self { index: entry.index, leader: Some(entry.leader_id) }
+        Self { index: entry.index, leader: entry.leader_id }
     }
 }
 
@@ -39,14 +38,14 @@ impl ReadIndex {
         (named.leader_id == confirmed).then(|| named.into())
     }
 
-    /// Returns the entry's log id, if its leader is known.
-    pub fn entry(&self) -> Option<LogId> {
-        self.leader.map(|leader_id| LogId { leader_id, index: self.index })
+    /// Returns the entry's log id.
+    pub fn entry(&self) -> LogId {
+        LogId { leader_id: self.leader, index: self.index }
     }
 
     /// Whether a replica at position `applied` may serve the read (R6).
     pub fn is_covered_by(&self, applied: &Applied) -> bool {
-        let led_later = |last: LogId| self.leader.is_some_and(|leader| last.leader_id > leader);
+        let led_later = |last: LogId| last.leader_id > self.leader;
         applied.covers(self.index) || applied.last.is_some_and(led_later)
     }
 }
@@ -96,12 +95,5 @@ mod tests {
         assert!(!read.is_covered_by(&applied(log_id(2, NEXT, 9))), "what was committed before");
         assert!(read.is_covered_by(&applied(log_id(4, NEXT, 10))));
         assert!(read.is_covered_by(&applied(log_id(3, LEADER, 18))));
-    }
-
-    #[test]
-    fn a_read_index_without_a_leader_waits_for_its_own_index() {
-        let read = ReadIndex { index: 18, leader: None };
-        assert!(!read.is_covered_by(&applied(log_id(4, NEXT, 10))));
-        assert!(read.is_covered_by(&applied(log_id(4, NEXT, 18))));
     }
 }

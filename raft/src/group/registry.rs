@@ -78,6 +78,9 @@ pub fn check_route(
         Some(Member { name, .. }) if name != certified => {
             Err(format!("message says it is from {name}, but the certificate says {certified}"))
         }
+        Some(_) if view.peers.get(&from).is_some_and(|peer| peer.contact.is_too_old()) => {
+            Err(format!("message is from {certified}, whose release is too old"))
+        }
         Some(_) => Ok(gid),
     }
 }

@@ -17,7 +17,7 @@ use api::majority::{self, Voters};
 use api::service::RequestError;
 use api::topology::{Phase, State, Topology};
 use api::wire::peer;
-use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable, version};
+use api::{ClusterId, GroupId, Incarnation, Member, NodeId, Unavailable};
 use state::MetaView;
 
 use crate::consensus::StoredMembership;
@@ -165,8 +165,7 @@ impl Cluster {
     /// Returns the round trip from this node to the group's `leader` and to a majority of its
     /// voters, whichever is longer. It is zero on a local network, even if a minority is distant.
     pub(crate) fn distance(&self, group: GroupId, leader: Option<NodeId>) -> Duration {
-        // Older releases accept too few concurrent calls for overlapping rounds.
-        if self.round_trip().is_zero() || self.topology().cluster_version < version::COORDINATION {
+        if self.round_trip().is_zero() {
             return Duration::ZERO;
         }
         let to = |id| self.peer(id).map_or(Duration::ZERO, |peer| peer.contact.distance());
@@ -192,21 +191,10 @@ impl Cluster {
         view.peers.values().filter(is_old).map(|peer| peer.name.clone()).collect()
     }
 
-    /// Returns the names of the nodes that respond, but whose release does not support the current
-    /// cluster version.
-    pub fn obsolete(&self) -> BTreeSet<String> {
-        let view = self.view();
-        let is_obsolete = |peer: &&Arc<Peer>| {
-            peer.contact.response().is_some_and(|hello| !view.is_supported_by(&hello))
-        };
-        view.peers.values().filter(is_obsolete).map(|peer| peer.name.clone()).collect()
-    }
-
     /// Fails unless every node supports this cluster version.
     ///
-    /// This says what the nodes can do, not what the cluster may write. A format above
-    /// [`version::RISES_AT_ONCE_MAX`] must wait for the version itself, because the nodes may still
-    /// go back to the previous release.
+    /// This says what the nodes can do, not what the cluster may write. A new format must wait
+    /// for the version itself, because the nodes may still go back to the previous release.
     pub fn check_supported(&self, version: u32) -> Result<(), RequestError> {
         let nodes = self.outdated(version);
         if nodes.is_empty() { Ok(()) } else { Err(RequestError::UpgradePending { nodes }) }
@@ -284,9 +272,9 @@ impl Cluster {
         self.access(group).ok()?.leader()
     }
 
-    /// The connections to another node.
+    /// The connections to another node, unless its release is too old to take part (UPGRADE-3).
     pub fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
-        self.view.borrow().peers.get(&id).cloned()
+        self.view.borrow().peers.get(&id).filter(|peer| !peer.contact.is_too_old()).cloned()
     }
 
     /// Returns a node's name, or `node <id>` if it is not known.
@@ -320,17 +308,12 @@ impl View {
     }
 
     /// Returns a node's response to the most recent hello, if it came from the incarnation that has
-    /// this id. A node whose release is too old can take no part, and so counts as silent.
+    /// this id.
     pub fn hello_response(&self, id: NodeId) -> Option<Arc<peer::HelloResponse>> {
         let hello = self.peers.get(&id)?.contact.response()?;
         let incarnation = Incarnation::try_from(&*hello.incarnation).ok()?;
         let is_member = is_same_incarnation(incarnation, self.nodes.get(&id)?.incarnation);
-        (is_member && self.is_supported_by(&hello)).then_some(hello)
-    }
-
-    /// Whether the sender of this response supports the current cluster version.
-    pub(crate) fn is_supported_by(&self, hello: &peer::HelloResponse) -> bool {
-        hello.level >= self.topology.cluster_version
+        is_member.then_some(hello)
     }
 
     /// Returns another node's progress report, if it is recent.

@@ -33,7 +33,7 @@ use disk::sealed;
 
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
-/// The format without a topology, which release 0.1.0 can read.
+/// The format without a topology.
 const FORMAT: u32 = 1;
 const FORMAT_WITH_TOPOLOGY: u32 = 2;
 const FILE: &str = "identity";

@@ -20,7 +20,7 @@ use crate::identity::rejoin::{self, Rejoin};
 use crate::identity::{Adopted, Identity};
 
 /// An empty file that exists from before a node joins a running cluster until it has its replicas.
-/// It is not a field of the identity, which older releases could then not read.
+/// It is not a field of the identity, which the previous release could then not read.
 const JOINING_FILE: &str = "joining";
 
 /// This node's identity and generations.

@@ -194,11 +194,8 @@ fn choose_cluster(me: &Identity, members: &[&peer::HelloResponse]) -> Next {
         }
 
         let same = members.iter().filter(|other| other.cluster == hello.cluster);
-        let mut same: Vec<_> = same.copied().cloned().collect();
+        let same: Vec<_> = same.copied().cloned().collect();
         if same.len() >= majority::size(members.len()) {
-            // Prefer the newest release: 0.1.0 cannot admit nodes, or report which others run it.
-            let newest = same.iter().map(|other| other.level).max();
-            same.retain(|other| Some(other.level) == newest);
             return Next::Join(same);
         }
     }

@@ -173,12 +173,10 @@ fn reason_not_to_start(
         ));
     }
 
-    if node.is_asking.load(Ordering::Relaxed) {
-        let contested = clones::reason_to_wait(responses);
-        // Releases up to 0.4.0 react only to a raised generation.
-        if contested.is_some() || responses.values().flatten().any(|hello| !hello.checks_starts) {
-            return contested;
-        }
+    if node.is_asking.load(Ordering::Relaxed)
+        && let Some(contested) = clones::reason_to_wait(responses)
+    {
+        return Some(contested);
     }
     reason_to_wait(&cluster.topology(), cluster.me, responses, listened)
 }
@@ -200,7 +198,7 @@ async fn handle_response(
     id: NodeId,
     reachable: &mut BTreeSet<NodeId>,
 ) {
-    let Some(peer) = cluster.peer(id) else { return };
+    let Some(peer) = cluster.view().peers.get(&id).cloned() else { return };
     let name = &peer.name;
     let hello = cluster.view().hello_response(id);
     let Some(hello) = hello else {
@@ -214,11 +212,7 @@ async fn handle_response(
     }
 
     node.clock.record(id, hello.wall_ms);
-    let disk = DiskReport::from_hello(&hello);
-    if disk.is_none() {
-        node.peers.upgrade.record();
-    }
-    node.space.disks.record(id, disk);
+    node.space.disks.record(id, DiskReport::from_hello(&hello));
 
     if hello.state() == hello_response::State::Empty && adopted.initial_members().contains_key(&id)
     {

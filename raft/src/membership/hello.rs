@@ -4,6 +4,11 @@
 //! The response includes the topology if the caller's is older, so a node learns of new nodes, and
 //! of its own removal, without the meta group. The timing of the exchange gives the round trip time
 //! to the peer.
+//!
+//! # Invariants
+//!
+//! * UPGRADE-3: a peer that supports less than the cluster version, or than the minimum version,
+//!   counts as absent. Its responses are ignored, and it exchanges no messages of any group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,13 +91,14 @@ impl Founding for MembershipService {
         hello.process = node.registry.generation().process;
         hello.etcd_stores.clone_from(&node.options.etcd_stores);
         hello.ips = node.peers.report_ips(&caller.wanted_ips);
+        // Without this, a starting node of release 0.6.0 would not wait for a majority's consent.
         hello.checks_starts = true;
         hello.running = node.running_processes();
         let meta = node.member.get().and_then(|cluster| cluster.meta().ok());
         hello.rights_version = meta.map_or(0, |meta| meta.auth.version());
 
-        // Only members have a generation. Release 0.1.0 does not send its cluster id.
-        let is_ours = caller.cluster.is_empty() || caller.cluster == hello.cluster;
+        // Only members have a generation.
+        let is_ours = caller.cluster == hello.cluster;
         let has_generation = caller.generation > 0 || caller.unraised_generation.is_some();
         let is_member = has_generation && shown != hello.name;
         match node.member.get() {
@@ -173,12 +179,9 @@ impl MembershipService {
     ) -> Result<(), Status> {
         let node = &self.router.node;
         let view = cluster.view();
-        if caller.level < view.topology.cluster_version {
-            if let Some(left_out) = self.log.pass(Instant::now()) {
-                let peer = &caller.name;
-                tracing::warn!(peer, left_out, "rejected a node of an older release; upgrade it");
-            }
-            hello.required_level = view.topology.cluster_version;
+        let required = required_version(Some(cluster));
+        if caller.level < required {
+            hello.required_level = required;
             return Ok(());
         }
 
@@ -214,6 +217,12 @@ impl MembershipService {
     }
 }
 
+/// Returns the cluster version that a peer must support to take part (UPGRADE-3).
+fn required_version(cluster: Option<&Cluster>) -> u32 {
+    let current = cluster.map_or(0, |cluster| cluster.topology().cluster_version);
+    current.max(version::MINIMUM)
+}
+
 /// Returns the cluster id in a hello, if there is one and it is not that of `own`.
 fn other_cluster(own: &Cluster, id: &[u8]) -> Option<ClusterId> {
     ClusterId::try_from(id).ok().filter(|id| *id != own.id)
@@ -238,7 +247,7 @@ pub(super) fn hello_of(identity: &Identity, wall_ms: u64) -> peer::HelloResponse
         name: identity.name.clone(),
         incarnation: Bytes::copy_from_slice(&identity.incarnation.0),
         wall_ms,
-        level: failpoints::versions::supported(version::LATEST),
+        level: version::latest(),
         ..peer::HelloResponse::default()
     };
     hello.set_state(State::Empty);
@@ -273,8 +282,8 @@ impl Node {
         responses.into_iter().collect()
     }
 
-    /// Sends a hello to one node and records the response. A response under another node name, or
-    /// from a clone, is ignored.
+    /// Sends a hello to one node and records the response. A response under another node name, from
+    /// a clone, or from a release that is too old, is ignored.
     pub async fn greet(&self, peer: &Peer) -> Option<peer::HelloResponse> {
         let is_asking = self.is_asking.load(Ordering::Relaxed);
         let Generation { incarnation, number, process } = self.registry.generation();
@@ -295,7 +304,7 @@ impl Node {
                 .map(|cluster| Bytes::copy_from_slice(&cluster.id.0))
                 .unwrap_or_default(),
             topology_version: cluster.map_or(0, |cluster| cluster.topology().version),
-            level: failpoints::versions::supported(version::LATEST),
+            level: version::latest(),
             claims_receiver: cluster.is_some_and(|cluster| claims(cluster, &peer.name)),
             etcd_stores: self.options.etcd_stores.clone(),
             wanted_ips: self.peers.wanted_ips(),
@@ -304,7 +313,17 @@ impl Node {
         let mut client = FoundingClient::new(peer.control.clone());
         let response = tokio::time::timeout(hello_timeout(peer), client.hello(request)).await;
         let hello = response.ok().and_then(Result::ok).map(Response::into_inner);
-        let hello = hello.filter(|hello| hello.name == peer.name && !self.is_from_clone(hello));
+        let mut hello = hello.filter(|hello| hello.name == peer.name && !self.is_from_clone(hello));
+
+        let required = required_version(cluster.map(Arc::as_ref));
+        if let Some(too_old) = hello.take_if(|hello| hello.level < required) {
+            if peer.contact.responded_too_old(too_old) {
+                let name = &peer.name;
+                let advice = version::upgrade_advice(required);
+                tracing::warn!(peer = name, "the release of {name} is too old; {advice}");
+            }
+            return None;
+        }
 
         let accepted = hello.as_ref().filter(|hello| !hello.contested);
         let traffic = self.peers.traffic(&peer.name);
@@ -324,8 +343,7 @@ impl Node {
             traffic.failed_hellos.add();
         }
 
-        let cluster_version = cluster.map_or(0, |cluster| cluster.topology().cluster_version);
-        peer.contact.responded(accepted, cluster_version);
+        peer.contact.responded(accepted);
         hello
     }
 }

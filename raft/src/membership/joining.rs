@@ -14,11 +14,12 @@ use bytes::Bytes;
 use failpoints::CrashPoint;
 
 use api::auth::audit::Actor;
-use api::service::{Call, RequestError};
+use api::limits::NODES_MAX;
+use api::service::Call;
 use api::topology::{self, State, Topology, TopologyChange};
 use api::wire::peer;
 use api::wire::peer::founding_client::FoundingClient;
-use api::{ClusterId, Member, NodeId, Verdict};
+use api::{ClusterId, Member, NodeId, Verdict, version};
 
 use crate::group::view::Cluster;
 use crate::identity::Adopted;
@@ -40,10 +41,6 @@ const NAME_KEPT_WITHOUT_ADDRESS: Duration = HELLO_INTERVAL.saturating_mul(2);
 /// Requests a node id from the member that sent `hello`, and persists it. The error says why the
 /// node cannot join yet.
 pub(super) async fn join(node: &Node, hello: &peer::HelloResponse) -> Result<(), String> {
-    if hello.level == 0 {
-        return Err(RequestError::UpgradePending { nodes: vec![hello.name.clone()] }.to_string());
-    }
-
     let request = peer::JoinRequest {
         cluster: hello.cluster.clone(),
         incarnation: Bytes::copy_from_slice(&node.registry.generation().incarnation.0),
@@ -128,16 +125,10 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     let topology = cluster.topology();
     let name = &member.name;
 
-    let mut nodes = cluster.outdated(api::version::NODE_CHANGES);
-    nodes.retain(|other| other != name);
-    if !nodes.is_empty() {
-        return Err(RequestError::UpgradePending { nodes }.to_string());
-    }
-
     let known = topology.named(name);
     if let Some((id, old)) = known.filter(|(_, old)| old.state < State::Leaving) {
-        let peer =
-            cluster.peer(id).ok_or_else(|| format!("the name {name} is in use by node {id}"))?;
+        let peer = cluster.view().peers.get(&id).cloned();
+        let peer = peer.ok_or_else(|| format!("the name {name} is in use by node {id}"))?;
         node.greet(&peer).await;
 
         // The hello below checks that this address reaches the new node.
@@ -155,22 +146,15 @@ async fn register(router: &Router, cluster: &Cluster, member: &Member) -> Result
     let change =
         TopologyChange::Register { member: member.clone(), replaces: known.map(|(id, _)| id) };
     if Topology::clone(&topology).apply(&change) == Verdict::TooLarge {
-        let nodes_max = topology.nodes_max();
-        let outdated = cluster.outdated(api::version::LARGE_CLUSTERS).join(", ");
-        if !outdated.is_empty() {
-            return Err(format!(
-                "a cluster has at most {nodes_max} nodes until all of its nodes are upgraded; \
-                 upgrade or start {outdated}"
-            ));
-        }
-        return Err(format!("a cluster has at most {nodes_max} nodes; remove one first"));
+        return Err(format!("a cluster has at most {NODES_MAX} nodes; remove one first"));
     }
 
     // Only a node that responds at its address, and with this directory, gets an id.
     let joiner = node.peers.unregistered(name, &member.peer);
     let hello = node.greet(&joiner).await;
-    if hello.as_ref().is_some_and(|hello| hello.level < topology.cluster_version) {
-        return Err("this node runs an older release than the cluster; upgrade it".to_owned());
+    if joiner.contact.is_too_old() {
+        let advice = version::upgrade_advice(topology.cluster_version);
+        return Err(format!("this node's release is too old; {advice}"));
     }
     if hello.is_none_or(|hello| *hello.incarnation != member.incarnation.0) {
         let cause = joiner.dial_error().map(|error| format!(" ({error})")).unwrap_or_default();

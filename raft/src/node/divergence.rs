@@ -1,7 +1,7 @@
 //! Records that a replica has diverged, in the file `diverged` beside its state.
 //!
 //! Such a state passes every check, so only this record keeps it from being served again. It stays
-//! until the state is replaced or deleted. Release 0.5.0 ignores it.
+//! until the state is replaced or deleted.
 
 use std::collections::BTreeSet;
 use std::path::Path;

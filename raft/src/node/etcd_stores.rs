@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use api::collection::Layout;
-use api::version;
 use api::wire::etcd::DEFAULT_STORE;
 
 use crate::group::view::Cluster;
@@ -15,12 +14,7 @@ use crate::node::Node;
 impl Node {
     /// Returns the layout that a new collection gets if the request does not choose one.
     pub fn default_layout(&self, cluster: &Cluster, name: &str) -> Layout {
-        let is_store = self.etcd_stores(cluster).contains(name);
-        if is_store && cluster.check_supported(version::COORDINATION).is_ok() {
-            Layout::Ordered
-        } else {
-            Layout::Hashed
-        }
+        if self.etcd_stores(cluster).contains(name) { Layout::Ordered } else { Layout::Hashed }
     }
 
     /// Returns the stores that etcd's clients cannot use, because they are hashed.

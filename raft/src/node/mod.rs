@@ -37,7 +37,7 @@ use api::metrics::ScrubMetrics;
 use api::service::Check;
 use api::snapshot::SnapshotRequested;
 use api::topology::{State, Topology};
-use api::{ClusterId, GroupId, Unavailable};
+use api::{ClusterId, GroupId, Unavailable, version};
 use disk::{DirectoryLock, Fault};
 use space::{Space, Work};
 use state::MetaView;
@@ -195,8 +195,9 @@ impl Node {
         self.not_ready_reason().unwrap_or_default()
     }
 
-    /// Returns why a member does not serve requests: a backup is being restored (Y3), or the node
-    /// runs a second cluster, is being removed or was removed.
+    /// Returns why a member does not serve requests: a backup is being restored (Y3), the cluster
+    /// version is too low (UPGRADE-4), or the node runs a second cluster, is being removed or was
+    /// removed.
     fn not_ready_reason(&self) -> Option<String> {
         if let Some(reason) = self.foreign.stray_reason() {
             return Some(reason.to_owned());
@@ -205,13 +206,7 @@ impl Node {
         let cluster = self.member.get()?;
         let topology = cluster.topology();
         let verb = match topology.state(cluster.me)? {
-            State::Active | State::Draining => {
-                return Some(format!(
-                    "backup {} is being restored; if `rdb restore` has ended, run it again on a \
-                     node that still has its data",
-                    topology.restoring?
-                ));
-            }
+            State::Active | State::Draining => return self.cluster_not_ready_reason(&topology),
             State::Leaving => "is being removed",
             State::Removed => "was removed",
         };
@@ -227,6 +222,16 @@ impl Node {
         ))
     }
 
+    fn cluster_not_ready_reason(&self, topology: &Topology) -> Option<String> {
+        if let Some(backup) = topology.restoring {
+            return Some(format!(
+                "backup {backup} is being restored; if `rdb restore` has ended, run it again on a \
+                 node that still has its data"
+            ));
+        }
+        (topology.cluster_version < version::MINIMUM).then(|| self.reason.borrow().clone())
+    }
+
     /// Returns the cluster as it is stored, for a node that is still waiting to open its data.
     pub fn stored_cluster(&self) -> Option<Arc<Cluster>> {
         let adopted = self.registry.identity().adopted?;
@@ -239,11 +244,14 @@ impl Node {
     }
 
     /// Sets the reason that the status gives for not being ready. It is logged if it has changed,
-    /// and as a warning while it lasts. Errors in connecting to other nodes are appended, because
-    /// they are the likely cause.
-    pub(crate) fn waits_for(&self, mut why: String) {
+    /// and as a warning while it lasts. Peers that are too old and errors in connecting to peers
+    /// are added, because they are the likely cause.
+    pub fn waits_for(&self, mut why: String) {
         const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
+        if let Some(too_old) = self.too_old_warning() {
+            why = format!("{too_old}. Meanwhile: {why}");
+        }
         for (name, error) in self.dial_errors() {
             why += &format!("; {name}: {error}");
         }

@@ -2,7 +2,7 @@
 //!
 //! Everything comes from memory, so a node responds at once even if its disk has stalled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ServerState;
 
@@ -11,7 +11,7 @@ use api::status::{
     Diagnostics, GroupStatus, NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus,
     Status, StorageStatus,
 };
-use api::{GroupId, NodeId};
+use api::{GroupId, NodeId, version};
 use space::Usage;
 use state::SnapshotFile;
 
@@ -101,7 +101,7 @@ impl Node {
             }
         }
 
-        diagnostics.obsolete_nodes = cluster.obsolete();
+        diagnostics.obsolete_nodes = self.too_old_nodes();
         diagnostics.removed_seeds = cluster.removed_seeds(&self.options.initial_members);
         diagnostics.hashed_etcd_stores = self.hashed_etcd_stores(cluster);
         diagnostics
@@ -121,6 +121,23 @@ impl Node {
         let names = members.chain(self.peers.seeds().into_keys());
         let peers = names.filter_map(|name| self.peers.named(&name));
         peers.filter_map(|peer| Some((peer.name.clone(), peer.dial_error()?))).collect()
+    }
+
+    /// Returns the other nodes whose release is too old to take part.
+    fn too_old_nodes(&self) -> BTreeSet<String> {
+        let peers = self.nodes().into_iter().filter_map(|node| self.peers.named(&node.name));
+        peers.filter(|peer| peer.contact.is_too_old()).map(|peer| peer.name.clone()).collect()
+    }
+
+    /// Names the nodes whose release is too old, if there are any, and says what to do.
+    pub fn too_old_warning(&self) -> Option<String> {
+        let names = Vec::from_iter(self.too_old_nodes()).join(", ");
+        if names.is_empty() {
+            return None;
+        }
+
+        let current = self.member.get().map_or(0, |cluster| cluster.topology().cluster_version);
+        Some(format!("the release of {names} is too old; {}", version::upgrade_advice(current)))
     }
 
     /// Returns the nodes of the cluster, or the seeds while this node has no cluster.

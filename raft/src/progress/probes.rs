@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Code;
 use tonic::transport::Channel;
 
 use api::NodeId;
@@ -68,7 +67,7 @@ async fn probe(channel: &Channel, blockage: &Blockage) {
     let mut client = FoundingClient::new(channel.clone());
     let padding = Padding { bytes: Bytes::from_static(&PADDING) };
     match timeout(TIMEOUT, client.echo(padding)).await {
-        Ok(Err(status)) if status.code() != Code::Unimplemented => {}
+        Ok(Err(_)) => {}
         // On a slow link, the probe times out behind other messages. And connections that keep
         // breaking at a larger message may pass it.
         _ => blockage.clear_unless_failed_within(started.elapsed() + INTERVAL),

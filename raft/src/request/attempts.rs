@@ -35,7 +35,6 @@ use crate::group::Leadership;
 use crate::group::access::Access;
 use crate::group::time::UNKNOWN_MS;
 use crate::group::writer::Origin;
-use crate::transport::upgrade::Upgrade;
 
 /// The pause between attempts. It is long enough not to burn CPU during an election, and short
 /// enough to add little to the outage.
@@ -61,13 +60,12 @@ const DELETE_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct RequestIds {
     nonce: u64,
     counter: AtomicU64,
-    upgrade: Arc<Upgrade>,
 }
 
 impl RequestIds {
     /// Creates the generator. `nonce` must be random for each process start.
-    pub(super) fn new(nonce: u64, upgrade: Arc<Upgrade>) -> Self {
-        Self { nonce, counter: AtomicU64::new(0), upgrade }
+    pub(super) fn new(nonce: u64) -> Self {
+        Self { nonce, counter: AtomicU64::new(0) }
     }
 
     fn next(&self) -> RequestId {
@@ -82,8 +80,6 @@ pub(super) struct Attempts {
     /// Another id that the request may have run under. While this is set, attempts only look it up
     /// and cannot run.
     pub(super) alias: Option<RequestId>,
-    /// Whether other clients may have used the alias for requests of their own.
-    is_alias_shared: bool,
     pub(super) actor: Option<Arc<Actor>>,
     pub(super) tenant: Tenant,
     pub(super) class: RequestClass,
@@ -106,10 +102,6 @@ impl Attempts {
         let is_from_outside = call.request_id.is_some();
         let mut alias = None;
         let (id, class, sent_at_ms) = match call.request_id {
-            Some(OutsideId::Quoted { mut id, verbatim }) => {
-                (id, alias) = ids.upgrade.ids(id, verbatim);
-                (id, RequestClass::Client, None)
-            }
             Some(OutsideId::Renamed { id, former, sent_at_ms }) => {
                 alias = Some(former);
                 (
@@ -129,7 +121,6 @@ impl Attempts {
         Self {
             id,
             alias,
-            is_alias_shared: matches!(call.request_id, Some(OutsideId::Renamed { .. })),
             actor: call.actor,
             tenant: call.tenant,
             class,
@@ -373,9 +364,8 @@ pub(super) async fn attempt(
         Some(CommandResult::Executed { outcome, replay }) => {
             Ok(AttemptResult::Executed { outcome, replay })
         }
-        Some(CommandResult::Rejected(ApplyError::IdReused))
-            if attempts.is_alias_shared && attempts.alias.take().is_some() =>
-        {
+        // Other clients may have used the alias for requests of their own.
+        Some(CommandResult::Rejected(ApplyError::IdReused)) if attempts.alias.take().is_some() => {
             Ok(AttemptResult::New)
         }
         Some(CommandResult::Rejected(rejection)) => {
@@ -448,7 +438,7 @@ mod tests {
 
     fn begun() -> Attempts {
         let call = Call::within(Duration::from_secs(5));
-        Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
+        Attempts::new(call, &RequestIds::new(1))
     }
 
     /// Returns a request with an earlier attempt that may have run.
@@ -528,7 +518,7 @@ mod tests {
             let id = RequestId::from_proxy(b"r");
             let request_id = Some(OutsideId::Dated { id, sent_at_ms });
             let call = Call { request_id, ..Call::within(Duration::from_secs(5)) };
-            Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())))
+            Attempts::new(call, &RequestIds::new(1))
         };
         for taken in [now_ms, now_ms - 30_000, now_ms + 5_000] {
             assert_eq!(sent(taken).in_time(GROUP, now_ms), Ok(()));
@@ -548,7 +538,7 @@ mod tests {
         let request_id =
             Some(OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 });
         let call = Call { request_id, ..Call::within(Duration::from_secs(5)) };
-        let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
+        let attempts = Attempts::new(call, &RequestIds::new(1));
         assert_eq!(attempts.issue_time(70_000, 1_000), 69_900);
         assert_eq!(attempts.issue_time(70_000, 800), 70_000);
         assert_eq!(begun().issue_time(70_000, 1_000), 70_000);
@@ -562,7 +552,7 @@ mod tests {
         let dated = OutsideId::Dated { id: RequestId::from_proxy(b"r"), sent_at_ms: 900 };
         for id in [dated, OutsideId::Client(RequestId::from_idempotency_key(b"r"))] {
             let call = Call { request_id: Some(id), ..Call::within(Duration::from_secs(5)) };
-            let attempts = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
+            let attempts = Attempts::new(call, &RequestIds::new(1));
             let stale = || ApplyError::Stale { group_time_ms: 3_600_000 };
             assert!(matches!(rejected(stale(), true, &attempts), Err(RequestError::IdExpired)));
             // The attempt had no issue time, so this node has only fetched the group's time.
@@ -576,7 +566,7 @@ mod tests {
     #[test]
     fn a_request_whose_time_is_up_is_not_tried() {
         let call = Call::within(Duration::ZERO);
-        let late = Attempts::new(call, &RequestIds::new(1, Arc::new(Upgrade::new())));
+        let late = Attempts::new(call, &RequestIds::new(1));
         assert!(late.in_time(GROUP, 0).is_err());
     }
 

@@ -15,8 +15,7 @@ use state::scan::Position;
 
 const VERSION: u8 = 1;
 const WHOLE: u8 = 0;
-/// Tag 1 held only the key of a row with a long value, which cannot show whether the row has
-/// changed. Nodes of an older release issue such cursors, and they are rejected.
+/// Tag 1 is reserved, because clients may still hold cursors with another layout under it.
 const CUT: u8 = 2;
 
 /// The most bytes of a value that a cursor holds. Longer values are truncated to this.
@@ -140,7 +139,6 @@ mod tests {
         assert_eq!(read(&text, CID, &by_value("a")), place(longest, Some(7)));
     }
 
-    /// Both cursors use the encoding of an older release.
     #[test]
     fn a_cursor_with_only_the_key_of_a_long_row_is_rejected_and_others_still_work() {
         let hash = hex::encode(scan_hash(CID, &by_value("a")).to_be_bytes());

@@ -110,9 +110,7 @@ async fn join_round(
     let entry = response.entry.as_ref().map(decode_log_id);
 
     match response.result {
-        Some(peer::read_index_response::Result::Index(index)) => {
-            Ok(entry.map_or(ReadIndex { index, leader: None }, Into::into))
-        }
+        Some(peer::read_index_response::Result::Index(_)) => entry.map(Into::into).ok_or(no_leader),
         Some(peer::read_index_response::Result::Refused(refused)) => {
             Err(match translate_error(group, refused.into()) {
                 // The leader's round timed out; the reader here may have time left.

@@ -5,7 +5,7 @@
 //!   hop, and [`RequestService`] receives it.
 //! * [`confirmations`] checks with a [`quorum`] that this node still leads.
 //! * `remote` serves a group that has no replica here, by sending a `query` to a node that has one.
-//! * [`lookup`] runs the queries of cluster version 4 on a replica, here or on another node.
+//! * [`lookup`] runs all other queries on a replica, here or on another node.
 
 mod attempts;
 pub mod confirmations;
@@ -84,7 +84,7 @@ impl request_server::Request for RequestService {
 
         let timeout = timeout(timeout_ms);
         let (result, entry) = match group.reader.read_index(true, timeout).await {
-            Ok(read) => (Outcome::Index(read.index), read.entry()),
+            Ok(read) => (Outcome::Index(read.index), Some(read.entry())),
             Err(error) => (Outcome::Refused((&error).into()), None),
         };
         let entry = entry.as_ref().map(encode_log_id);

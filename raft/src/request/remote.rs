@@ -102,9 +102,11 @@ pub(super) fn updates(
 
 impl Remote {
     async fn listen(&self, cluster: &Cluster, voter: NodeId, leaders: &watch::Sender<Leadership>) {
-        while let Some(peer) = cluster.peer(voter) {
-            let mut client = RequestClient::new(peer.control.clone());
-            if let Ok(mut stream) = client.watch(cluster.route(self.gid, voter)).await {
+        while cluster.view().peers.contains_key(&voter) {
+            let client = cluster.peer(voter).map(|peer| RequestClient::new(peer.control.clone()));
+            if let Some(mut client) = client
+                && let Ok(mut stream) = client.watch(cluster.route(self.gid, voter)).await
+            {
                 while let Ok(Some(update)) = stream.get_mut().message().await {
                     self.time.applied(update.time_ms);
                     self.state_bytes.store(update.state_bytes, Ordering::Relaxed);

@@ -1,8 +1,7 @@
 //! Keeps another node from sending a reply for which this node has reserved no memory.
 //!
 //! A read states how much its account has reserved. In place of a larger reply, the replica sends
-//! its size, and the read runs again once it has that memory. Older releases neither state a limit
-//! nor obey one, and their replies are charged on arrival.
+//! its size, and the read runs again once it has that memory.
 
 use prost::Message;
 use runtime::account::Account;

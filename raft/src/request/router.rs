@@ -75,7 +75,7 @@ impl Owner {
 impl Router {
     /// Creates the router of `node`. `nonce` must be random for each process start.
     pub fn new(node: Arc<Node>, nonce: u64) -> Self {
-        let ids = RequestIds::new(nonce, Arc::clone(&node.peers.upgrade));
+        let ids = RequestIds::new(nonce);
         let id_space = IdSpace::new(Arc::clone(&node.space));
         Self { node, ids, id_space, quotas: quota::Meters::default() }
     }

@@ -11,8 +11,8 @@
 //! since changed. If it is no longer possible to tell which rows follow that position, the cursor
 //! is rejected.
 //!
-//! The merge applies the scan's projection again: several groups may return a row for the same
-//! common prefix, and a node of an older release ignores the projection.
+//! The merge applies the scan's projection again, because several groups may return a row for the
+//! same common prefix.
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use crate::group::view::Cluster;
 pub(crate) enum Wanted {
     /// A snapshot file. The source takes one first if it has to, which may take long.
     Snapshot,
-    /// A plain copy, for which the source needs no space. An older release sends a snapshot.
+    /// A plain copy, for which the source needs no space.
     Copy,
     /// The same after a bad copy. The source verifies its state first, and repairs any damage.
     VerifiedCopy,

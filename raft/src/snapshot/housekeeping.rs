@@ -14,7 +14,6 @@ use failpoints::bounds::or_tiny;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use api::version::STATE_COPIES;
 use api::{GroupId, majority};
 use space::{Space, Work};
 use state::SnapshotFile;
@@ -191,7 +190,7 @@ impl Housekeeper {
     async fn purge(&self, group: &Group) {
         let Ok(_permit) = group.arrival.try_acquire() else { return };
         let is_short = !self.space.allows(Work::Write);
-        let needs_space = is_short || (self.space.log_is_long() && self.has_copies());
+        let needs_space = is_short || self.space.log_is_long();
         let takes_snapshots = self.takes_snapshots(group);
         let passes_snapshot = if takes_snapshots {
             needs_space && self.backs_off(group.gid)
@@ -239,11 +238,6 @@ impl Housekeeper {
         lowest.unwrap_or(Some(u64::MAX)).max(group.log.beyond(bytes_max))
     }
 
-    /// Whether every node can receive a state without a snapshot file.
-    fn has_copies(&self) -> bool {
-        self.cluster.topology().cluster_version >= STATE_COPIES
-    }
-
     /// Whether the group takes snapshots without a request.
     fn takes_snapshots(&self, group: &Group) -> bool {
         self.takes_snapshots_at(group, self.state_bytes(group))
@@ -252,7 +246,6 @@ impl Housekeeper {
     fn takes_snapshots_at(&self, group: &Group, state_bytes: u64) -> bool {
         state_bytes <= or_tiny(STATE_BYTES_MAX, 0)
             || majority::ids(self.cluster.view().voters(group.gid)).len() < 3
-            || !self.has_copies()
     }
 
     /// Whether a snapshot would stay, instead of taking the disk so low that it is deleted. One

@@ -72,16 +72,12 @@ impl Transfer<'_> {
             return self.send_file(&file).await;
         }
 
-        match self.offer(String::new(), 0, state_bytes.map_err(unavailable)?).await {
-            Ok(_) if self.attempts.copies < COPIES_MAX => {
-                self.attempts.copies += 1;
-                return self.send_copy().await;
-            }
-            Ok(_) => self.attempts.copies = 0,
-            // Releases up to 0.4.0 receive only files.
-            Err(status) if status.code() == Code::InvalidArgument => {}
-            Err(status) => return Err(status),
+        self.offer(String::new(), 0, state_bytes.map_err(unavailable)?).await?;
+        if self.attempts.copies < COPIES_MAX {
+            self.attempts.copies += 1;
+            return self.send_copy().await;
         }
+        self.attempts.copies = 0;
 
         // openraft must learn the file's position, or it would send the file twice.
         self.store.take_snapshot().await.map_err(unavailable)?;

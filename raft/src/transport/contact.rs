@@ -30,8 +30,9 @@ pub struct Contact {
 struct History {
     response: Option<Arc<HelloResponse>>,
     last_response: Option<Arc<HelloResponse>>,
+    is_too_old: bool,
     responded: BTreeMap<Incarnation, Instant>,
-    /// Like `responded`, but only with a release that supported the cluster version.
+    /// Like `responded`, but only with a release that was not too old.
     took_part: BTreeMap<Incarnation, Instant>,
     called: BTreeMap<Incarnation, Instant>,
     version: Option<u64>,
@@ -49,21 +50,37 @@ impl Contact {
     }
 
     /// Records the peer's response to a hello, or `None` if it did not respond.
-    pub(crate) fn responded(&self, response: Option<&HelloResponse>, cluster_version: u32) {
+    pub(crate) fn responded(&self, response: Option<&HelloResponse>) {
         let mut history = self.history.lock();
         history.response = response.cloned().map(Arc::new);
         let Some(hello) = response else { return };
         history.last_response = history.response.clone();
+        history.is_too_old = false;
         history.etcd_stores.clone_from(&hello.etcd_stores);
         if let Ok(incarnation) = Incarnation::try_from(&*hello.incarnation) {
             history.responded.insert(incarnation, Instant::now());
-            if hello.level >= cluster_version {
-                history.took_part.insert(incarnation, Instant::now());
-            }
+            history.took_part.insert(incarnation, Instant::now());
         }
         if hello.state() == State::Empty {
             history.version = None;
         }
+    }
+
+    /// Records a response from a release that is too old, which counts as no response. Returns
+    /// whether the peer was not known to be too old.
+    pub(crate) fn responded_too_old(&self, hello: HelloResponse) -> bool {
+        let mut history = self.history.lock();
+        if let Ok(incarnation) = Incarnation::try_from(&*hello.incarnation) {
+            history.responded.insert(incarnation, Instant::now());
+        }
+        history.response = None;
+        history.last_response = Some(Arc::new(hello));
+        !std::mem::replace(&mut history.is_too_old, true)
+    }
+
+    /// Whether the peer's release was too old at its last response, however long ago that was.
+    pub(crate) fn is_too_old(&self) -> bool {
+        self.history.lock().is_too_old
     }
 
     /// Records the timing of a hello that the peer responded to.
@@ -163,7 +180,7 @@ impl Contact {
     }
 
     /// Returns the time since this incarnation last responded to a hello. A release that is too old
-    /// for the cluster version counts as silent, so that its node is replaced like a dead one.
+    /// counts as silent, so that its node is replaced like a dead one.
     pub fn silence(&self, of: Incarnation) -> Duration {
         self.history.lock().took_part.get(&of).unwrap_or(&self.since).elapsed()
     }
@@ -190,10 +207,16 @@ mod tests {
         let minute = Duration::from_secs(60);
         tokio::time::advance(minute).await;
 
-        contact.responded(Some(&hello), 6);
+        assert!(contact.responded_too_old(hello.clone()));
+        assert!(!contact.responded_too_old(hello.clone()));
+        assert_eq!(contact.response(), None);
         assert_eq!((contact.silence(peer), contact.absence(peer)), (minute, Duration::ZERO));
 
-        contact.responded(Some(&hello), 5);
+        contact.responded(None);
+        assert!(contact.is_too_old(), "a lost hello must not let entries through");
+
+        contact.responded(Some(&HelloResponse { level: 6, ..hello }));
+        assert!(!contact.is_too_old());
         assert_eq!(contact.silence(peer), Duration::ZERO);
     }
 }

@@ -22,7 +22,6 @@ mod receipts;
 pub(crate) mod report;
 pub mod tls;
 mod traffic;
-pub(crate) mod upgrade;
 mod watchdog;
 
 use std::future::Future;

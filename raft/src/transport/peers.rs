@@ -24,7 +24,6 @@ use crate::transport::contact::Contact;
 use crate::transport::frames::FramePosition;
 use crate::transport::receipts::Receipts;
 use crate::transport::traffic::Traffic;
-use crate::transport::upgrade::Upgrade;
 use crate::transport::watchdog::{DIALER_PING_INTERVAL, PING_TIMEOUT, Watchdog};
 use crate::transport::{BoxStream, Transport, is_rejection, latency};
 
@@ -116,8 +115,8 @@ impl Peer {
         }
     }
 
-    /// Sets the address that the peer advertised in its hello. Release 0.1.0 sends an empty one,
-    /// which is ignored.
+    /// Sets the address that the peer advertised in its hello. A node that is not among its own
+    /// seeds has none.
     pub(crate) fn set_address(&self, address: &str) {
         if !address.is_empty() {
             self.dialer.addresses.lock().greeted = Some(address.to_owned());
@@ -244,8 +243,6 @@ pub struct Peers {
     traffic: Mutex<BTreeMap<String, Arc<Traffic>>>,
     /// Written after each round of hellos, so that requests need not visit every peer.
     longest: Mutex<RoundTrips>,
-    /// Tracks whether any peer runs release 0.1.0.
-    pub(crate) upgrade: Arc<Upgrade>,
 }
 
 /// The longest round trip times, which timeouts must allow for.
@@ -268,7 +265,6 @@ impl Peers {
             seeds: Mutex::default(),
             traffic: Mutex::default(),
             longest: Mutex::default(),
-            upgrade: Arc::new(Upgrade::new()),
         };
         peers.set_seeds(seeds);
         peers

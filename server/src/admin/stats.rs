@@ -23,7 +23,7 @@ pub(crate) struct ClusterStats {
 struct NodeStats {
     /// The node's name.
     name: String,
-    /// Its numbers. `None` if the node did not respond, or runs an older release.
+    /// Its numbers. `None` if the node did not respond.
     stats: Option<Stats>,
 }
 

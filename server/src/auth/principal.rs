@@ -252,7 +252,7 @@ impl Principal {
     /// Scopes a request id to this principal, so that it cannot collide with another principal's.
     pub(crate) fn own(&self, given: OutsideId) -> OutsideId {
         let (former, sent_at_ms) = match given {
-            OutsideId::Client(id) | OutsideId::Quoted { id, .. } => (id, None),
+            OutsideId::Client(id) => (id, None),
             OutsideId::Dated { id, sent_at_ms } => (id, Some(sent_at_ms)),
             OutsideId::Renamed { .. } => return given,
         };

@@ -34,7 +34,7 @@ const STILL_FULL: &str = "the NOSPACE alarm ends by itself once there is space, 
 
 /// `GET /version`.
 pub(super) fn version(state: &ServerState) -> Reply {
-    let version = state.etcd_version();
+    let version = state.options.etcd_version;
     let series = version.series();
     Reply::json(
         &json!({"etcdserver": version.to_string(), "etcdcluster": series, "storage": series}),
@@ -146,7 +146,7 @@ pub(super) async fn status(session: &Arc<Session>) -> Result<wire::StatusRespons
 
     let own = session.store.state.service.status();
     let own_node = own.cluster.as_ref().and_then(|cluster| cluster.node(&own.node));
-    let version = session.store.state.etcd_version();
+    let version = session.store.state.options.etcd_version;
     Ok(wire::StatusResponse {
         header,
         version: version.to_string(),

@@ -19,7 +19,7 @@ pub(super) async fn snapshot(session: &Arc<Session>) -> Result<Output, Error> {
     });
     let EtcdSnapshot { revision, file_bytes, blobs } = started.await?;
     let header = session.store.header(revision);
-    let version = session.store.state.etcd_version();
+    let version = session.store.state.options.etcd_version;
     let messages = stream::try_unfold(Some((blobs, file_bytes)), move |rest| async move {
         let Some((mut blobs, unsent_bytes)) = rest else { return Ok::<_, Error>(None) };
         let blob = blobs.try_next().await?.ok_or_else(Error::stopping)?;

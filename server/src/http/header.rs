@@ -80,12 +80,10 @@ pub(crate) fn insert_route(headers: &mut HeaderMap, route: &Route) {
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<OutsideId>, HttpError> {
     let Some(sent) = single(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
     let id = RequestId::from_idempotency_key;
-    Ok(Some(match unquoted(sent.as_bytes()) {
-        Some(key) if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) => {
-            OutsideId::Quoted { id: id(&key), verbatim: id(sent.as_bytes()) }
-        }
-        _ => OutsideId::Client(id(name(sent, IDEMPOTENCY_KEY_BYTES_MAX, "Idempotency-Key")?)),
-    }))
+    Ok(Some(OutsideId::Client(match unquoted(sent.as_bytes()) {
+        Some(key) if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) => id(&key),
+        _ => id(name(sent, IDEMPOTENCY_KEY_BYTES_MAX, "Idempotency-Key")?),
+    })))
 }
 
 /// The text of a structured field's string (RFC 9651, 3.3.3), if `value` is one.
@@ -215,11 +213,11 @@ mod tests {
         let read = |value: &str| idempotency_key(&headers(&[(&IDEMPOTENCY_KEY, value)]));
         let id = RequestId::from_idempotency_key(b"order-1");
         assert_eq!(read("order-1").unwrap(), Some(OutsideId::Client(id)));
-        let verbatim = RequestId::from_idempotency_key(br#""order-1""#);
-        assert_eq!(read(r#""order-1""#).unwrap(), Some(OutsideId::Quoted { id, verbatim }));
+        assert_eq!(read(r#""order-1""#).unwrap(), Some(OutsideId::Client(id)));
         assert_eq!(unquoted(br#""a \"b\\""#).unwrap(), br#"a "b\"#);
         for plain in [r#"""#, r#""""#, r#""a"b""#, r#""a\""#, r#""\n""#] {
-            assert!(matches!(read(plain), Ok(Some(OutsideId::Client(_)))), "{plain}");
+            let id = RequestId::from_idempotency_key(plain.as_bytes());
+            assert_eq!(read(plain).unwrap(), Some(OutsideId::Client(id)), "{plain}");
         }
         assert!(read("").is_err());
         assert!(read("a b").is_err());

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use api::version::ETCD_3_6;
-
 /// A release of etcd 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EtcdVersion {
@@ -12,15 +10,14 @@ pub struct EtcdVersion {
     patch: u16,
 }
 
-impl EtcdVersion {
-    /// The newest release that all nodes of a cluster at this version can stand in for.
-    pub(crate) fn for_cluster(cluster_version: u32) -> Self {
-        match cluster_version {
-            ETCD_3_6.. => Self { minor: 6, patch: 0 },
-            _ => Self { minor: 5, patch: 30 },
-        }
+impl Default for EtcdVersion {
+    /// The newest release that a node can stand in for.
+    fn default() -> Self {
+        Self { minor: 6, patch: 0 }
     }
+}
 
+impl EtcdVersion {
     /// The version of etcd's cluster and storage, which ignores patches.
     pub(crate) fn series(self) -> String {
         format!("{}.0", self.short())

@@ -118,7 +118,7 @@ fn render(message: WatchMessage, extras: Extras, framing: Framing) -> Segments {
 fn event(change: &Event, extras: Extras) -> Segments {
     let Event { kind, row, previous, .. } = change;
     let previous = previous.as_ref().filter(|_| extras.previous);
-    let time_ms = Some(change.time_ms).filter(|time_ms| extras.times && *time_ms > 0);
+    let time_ms = extras.times.then_some(change.time_ms);
 
     let mut values = Vec::new();
     let mut json_row = |row| {

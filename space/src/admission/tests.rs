@@ -120,7 +120,7 @@ fn a_leader_keeps_half_of_its_own_floor_whatever_the_majority_has() {
     let space = with_free(80);
     let voters = [[1, 2, 3].map(NodeId).into()];
     for peer in [2, 3] {
-        space.disks.record(NodeId(peer), Some(with_free(100_000).report()));
+        space.disks.record(NodeId(peer), with_free(100_000).report());
     }
     assert_eq!(space.admit(FIRST, 11 * MIB, ME, &voters), Ok(()));
     assert!(space.admit(FIRST, 0, ME, &voters).is_err());
@@ -191,7 +191,7 @@ async fn history_keeps_giving_way_while_the_disk_is_below_its_reserve() {
 #[tokio::test(start_paused = true)]
 async fn only_a_recent_report_of_a_voter_limits_history() {
     let space = with_free(100_000);
-    let report = |size| Some(DiskReport { history_bytes_max: Some(size * MIB), ..space.report() });
+    let report = |size| DiskReport { history_bytes_max: Some(size * MIB), ..space.report() };
     space.disks.record(NodeId(2), report(20));
     space.disks.record(NodeId(3), report(10));
     assert_eq!(history_limit(&space), Some(20));
@@ -235,7 +235,7 @@ fn deletes_on_a_full_disk_wait_for_the_measurements_of_those_before_them() {
 fn deletes_need_a_majority_above_its_floor() {
     let space = with_free(500);
     let voters = [[1, 2, 3].map(NodeId).into()];
-    let report = |free: u64| Some(with_free(free).report());
+    let report = |free: u64| with_free(free).report();
     space.disks.record(NodeId(2), report(99));
     assert!(!admit_range(&space, &voters, 0), "the third voter is silent");
 
@@ -250,7 +250,7 @@ fn a_delete_must_fit_the_leaders_own_disk() {
     let space = with_free(600);
     let voters = [[1, 2, 3].map(NodeId).into()];
     for peer in [2, 3] {
-        space.disks.record(NodeId(peer), Some(with_free(100_000).report()));
+        space.disks.record(NodeId(peer), with_free(100_000).report());
     }
     assert!(!admit_range(&space, &voters, 551));
     assert!(admit_range(&space, &voters, 550));
@@ -278,13 +278,13 @@ fn a_follower_goes_below_its_floor_only_if_the_group_needs_it() {
     let space = with_free(80);
     let voters = [[1, 2, 3].map(NodeId).into()];
     let spare = || space.bytes_for_entries(FIRST, ME, &voters).map(|bytes| bytes / MIB);
-    space.disks.record(NodeId(2), Some(with_free(200).report()));
+    space.disks.record(NodeId(2), with_free(200).report());
     assert_eq!(spare(), Some(30));
     space.count_received(10 * MIB, 3 * MIB);
     assert_eq!(spare(), None);
 
     space.record_free(140 * MIB);
-    space.disks.record(NodeId(3), Some(with_free(200).report()));
+    space.disks.record(NodeId(3), with_free(200).report());
     assert_eq!(spare(), Some(7));
 }
 

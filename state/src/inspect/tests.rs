@@ -7,7 +7,6 @@ use std::time::Duration;
 use api::action::{Action, LeaseOp, Maintenance};
 use api::moves::{MoveOp, MovedRow, Part};
 use api::row::{LeaseId, Lifetime};
-use api::version::KEPT_IDS;
 use api::{
     ClusterId, CollectionId, Command, Condition, Content, Epoch, Fingerprint, GroupId, Header,
     Incarnation, MoveId, NodeId, Operation, Payload, RequestClass, RequestId, RowKind, ShardId,
@@ -71,7 +70,7 @@ impl Group {
 
     async fn apply(&mut self, content: Content) {
         let index = self.store.position().0.map_or(0, |last| last.index + 1);
-        let payload = EntryPayload::Normal(Payload::encode_for(KEPT_IDS, 1_000_000, &content));
+        let payload = EntryPayload::Normal(Payload::encode(1_000_000, &content));
         let entry = Entry { log_id: log_id(1, NodeId(1), index), payload };
         apply(&self.store, &entry).await;
         self.tail.push(entry);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use api::collection::{self, History, Layout, Settings};
 use api::limits::{COLLECTION_NAME_BYTES_MAX, COLLECTIONS_MAX, GROUPS_MAX, SHARDS};
 use api::meta::{AuthResult, CollectionResult, TopologyResult};
+use api::replay::Feature;
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Member, MetaOperation, NodeId, Outcome,
     ShardId, ShardSet, Verdict, auth, topology,
@@ -104,9 +105,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
 fn change_topology(state: &mut MetaState, change: &topology::TopologyChange) -> Step {
     let before = state.clone();
     let verdict = Arc::make_mut(&mut state.topology).apply(change);
-    if state.topology.cluster_version >= api::version::RESHARDING
-        && !history::difference(&before, state).is_empty()
-    {
+    if state.topology.has(Feature::Resharding) && !history::difference(&before, state).is_empty() {
         advance(state);
     }
     Step {
@@ -116,7 +115,7 @@ fn change_topology(state: &mut MetaState, change: &topology::TopologyChange) -> 
 }
 
 fn change_auth(state: &mut MetaState, change: &auth::Change, now_ms: u64) -> Step {
-    if state.bootstrap.is_none() || state.topology.cluster_version < change.cluster_version() {
+    if state.bootstrap.is_none() || !state.topology.has(Feature::of_auth_change(change)) {
         return bare(Verdict::Mismatch);
     }
     let (verdict, parts) = match Arc::make_mut(&mut state.auth).apply(change, now_ms) {
@@ -172,7 +171,7 @@ fn bootstrap_cluster(
 
     let Bootstrap { shards, groups, .. } = bootstrap;
     // A cluster may start without data groups only if its version lets it add one.
-    let groups_min = u32::from(state.topology.cluster_version < api::version::RESHARDING);
+    let groups_min = u32::from(!state.topology.has(Feature::Resharding));
     if shards != SHARDS
         || !(groups_min..=GROUPS_MAX).contains(&groups)
         || bootstrap.cluster == NO_CLUSTER

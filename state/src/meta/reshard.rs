@@ -11,9 +11,9 @@ use std::sync::Arc;
 use api::collection::Layout;
 use api::limits::GROUPS_MAX;
 use api::meta::ReshardResult;
+use api::replay::Feature;
 use api::reshard::{NewGroup, Reshard, Size, Watermark};
 use api::topology::{GroupState, Placement, State};
-use api::version;
 use api::{Epoch, GroupId, MoveId, ShardSet, Verdict};
 
 use super::sharding::{Abort, Move, Sharding};
@@ -35,8 +35,7 @@ impl MetaState {
     /// * `TooLarge` if it would create too many groups.
     pub fn reshard(&mut self, change: &Reshard, now_ms: u64) -> ReshardResult {
         let mut next = self.clone();
-        let is_open =
-            self.topology.cluster_version >= version::RESHARDING && self.bootstrap.is_some();
+        let is_open = self.topology.has(Feature::Resharding) && self.bootstrap.is_some();
         let checked = require(is_open).and_then(|()| next.take(change, now_ms));
         if let Some(verdict) = checked.err().or((next == *self).then_some(Verdict::Already)) {
             let added = match (change, verdict) {
@@ -107,7 +106,7 @@ impl MetaState {
 
     /// Fails unless this is a live ordered collection that has no dedicated group yet.
     fn check_dedication(&self, name: &str) -> Checked {
-        require(self.topology.cluster_version >= version::DEDICATED_GROUPS)?;
+        require(self.topology.has(Feature::DedicatedGroups))?;
         let live = self.collection(name).filter(|collection| !collection.dropping);
         match live.ok_or(Verdict::NotFound)?.settings.layout {
             Layout::Hashed => Err(Verdict::Conflict),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::auth::{AuthPart, Role, Token};
 use api::backup::{self, BackupId, Extension, Manifest, Restore};
 use api::collection::Settings;
+use api::replay::Feature;
 use api::{CollectionId, Outcome, Verdict};
 
 use super::apply::{MetaChange, Step};
@@ -57,9 +58,7 @@ impl MetaState {
 /// Applies one step of a restore. Returns `Done`, or `Mismatch` if the step is out of order.
 pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
     let is_turn = match step {
-        Restore::Begin(_) => {
-            state.bootstrap.is_none() && state.topology.cluster_version >= api::version::BACKUPS
-        }
+        Restore::Begin(_) => state.bootstrap.is_none() && state.topology.has(Feature::Backups),
         _ => state.bootstrap.is_some() && state.topology.restoring.is_some(),
     };
     if !is_turn {

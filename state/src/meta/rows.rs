@@ -31,6 +31,7 @@ use api::auth::{AuthPart, AuthStore, TokenId};
 use api::codec::{Malformed, Reader, put_bytes};
 use api::collection::Settings;
 use api::limits::SHARDS;
+use api::replay::Feature;
 use api::topology::{self, Topology};
 use api::{
     ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, Member, NodeId, ShardId,
@@ -140,7 +141,7 @@ pub(super) fn encode(
                     state.shard(*id).as_ref().map(owner_body),
                 )?;
             }
-            MetaChange::Topology if state.topology.cluster_version == 0 => {}
+            MetaChange::Topology if !state.topology.has(Feature::NodeChanges) => {}
             MetaChange::Topology => {
                 set(key(KIND_TOPOLOGY, &[]), Some(json_body(&*state.topology)))?
             }

@@ -22,6 +22,8 @@ pub const V0_3: &str = "3e2c094";
 pub const V0_4: &str = "4cd9ee1";
 /// The commit of release 0.5.0.
 pub const V0_5: &str = "7719a06f";
+/// The commit of release 0.6.0.
+pub const V0_6: &str = "7e68f7a9";
 
 /// The programs of a release that tests start.
 const PROGRAMS: [&str; 2] = ["rdb", "rdbctl"];
@@ -98,9 +100,9 @@ fn build(source: &Path, folder: &Path, commit: &str) -> Result<(), String> {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(&checkout).args(["build", "--locked"]);
     cargo.args(PROGRAMS.map(|name| format!("--bin={name}")));
-    // The quick start of 0.5.0 is fast enough for the tests, and reuses the dependencies in the
-    // build directory that xtask has set.
-    let output = if commit == V0_5 {
+    // The quick start of these releases is fast enough for the tests, and reuses the dependencies
+    // in the build directory that xtask has set.
+    let output = if [V0_5, V0_6].contains(&commit) {
         "debug"
     } else {
         cargo.arg("--release").env_remove("CARGO_BUILD_BUILD_DIR");

@@ -229,7 +229,7 @@ fn holds_only_the_meta_group(node: &Node) {
     assert_eq!(column(&inspected(node, "votes")["votes"], "group"), json!([0, 1]));
     let drain = format!("mark node {} as draining", node.node_id);
     assert!(inspected(node, "log").to_string().contains(&drain));
-    assert_eq!(inspected(node, "state")["topology"][0]["level"], api::version::LATEST);
+    assert_eq!(inspected(node, "state")["topology"][0]["level"], api::version::latest());
     assert_eq!(inspected(node, "verify")["problems"], json!([]));
     let rebuilt = node.rebuild_state(1);
     assert_eq!(rebuilt.status.code(), Some(3), "{rebuilt:?}");

@@ -24,18 +24,6 @@ fn of_nodes(body: &Value, pointer: &str) -> Value {
     nodes.map(|node| node.pointer(pointer).cloned().unwrap_or_default()).collect()
 }
 
-/// Checks that a node of this build reports on a cluster in which only `old` gives no reports.
-pub(crate) async fn work_beside(cluster: &Cluster, old: usize) {
-    let client = &cluster.beside(cluster.node(old)).client;
-    let ready = Value::from_iter((0..cluster.nodes.len()).map(|n| (n != old).then_some(true)));
-    let is_whole = |it: &Value| of_nodes(it, "/ready") == ready && it["spare"] == 2;
-    wait(client, "/v1/health", is_whole).await;
-    let stats = wait(client, "/v1/stats", |it| it["nodes"][0]["stats"].is_object()).await;
-    assert_eq!(stats["nodes"][old]["stats"], Value::Null);
-    let top = wait(client, "/v1/top", |top| top["nodes"][0]["report"].is_object()).await;
-    assert_eq!(top["nodes"][old]["report"], Value::Null);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn health_stats_and_the_console_are_served_through_the_proxy_without_a_quorum() {
     let cluster = Cluster::start().await;

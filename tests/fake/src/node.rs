@@ -190,10 +190,7 @@ impl Fake {
 
 fn named(call: &Call) -> Option<RequestId> {
     Some(match call.request_id? {
-        OutsideId::Client(id)
-        | OutsideId::Quoted { id, .. }
-        | OutsideId::Dated { id, .. }
-        | OutsideId::Renamed { id, .. } => id,
+        OutsideId::Client(id) | OutsideId::Dated { id, .. } | OutsideId::Renamed { id, .. } => id,
     })
 }
 

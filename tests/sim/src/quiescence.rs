@@ -36,7 +36,7 @@ fn check_node(
     let overview = status.cluster.ok_or("it has no cluster")?;
     same("steps", overview.steps.as_slice(), &[])?;
     same("transfers", overview.transfers.as_slice(), &[])?;
-    same("cluster version", overview.level, version::LATEST)?;
+    same("cluster version", overview.level, version::latest())?;
     let own = [overview.version, overview.config];
     same("version and map", own, *version.get_or_insert(own))?;
     let mut names: Vec<_> = overview.nodes.iter().map(|node| &node.name).collect();

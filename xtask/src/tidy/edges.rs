@@ -22,7 +22,7 @@ const CRATES: [Crate; 37] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
-    Crate { name: "api", uses: &[], tests_use: &["fuzz"] },
+    Crate { name: "api", uses: &["failpoints"], tests_use: &["fuzz"] },
     Crate { name: "runtime", uses: &["api"], tests_use: &[] },
     Crate { name: "text", uses: &[], tests_use: &[] },
     Crate { name: "bbolt", uses: &[], tests_use: &["fuzz"] },

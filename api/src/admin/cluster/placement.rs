@@ -56,7 +56,7 @@ pub struct FullOverview {
     /// The nodes, groups and pending work.
     #[serde(flatten)]
     pub overview: Overview,
-    /// The zones and dedicated groups. Releases up to 0.3.0 have none.
+    /// The zones and dedicated groups.
     #[serde(default)]
     pub placement: PlacementStatus,
 }

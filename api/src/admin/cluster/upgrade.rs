@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct OpenUpgrade {
-    /// The release to which the nodes can go back, such as `0.5.0`.
+    /// The release to which the nodes can go back, such as `0.6.0`.
     pub previous_release: String,
     /// When the upgrade finishes by itself, in milliseconds since 1970. `None` means never.
     pub finishes_ms: Option<u64>,

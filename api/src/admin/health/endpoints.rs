@@ -13,7 +13,7 @@ pub struct EndpointResponse {
     pub endpoint: String,
     /// The node's status, or the reason why there is none.
     pub status: Result<Status, String>,
-    /// The node's diagnostics. They are empty without a status, and for an older release.
+    /// The node's diagnostics. They are empty without a status.
     pub diagnostics: Diagnostics,
 }
 

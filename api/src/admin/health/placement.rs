@@ -2,7 +2,6 @@
 
 use super::{ClusterProblem, NodeHealth, Notice, Report, ZoneHealth, zone_risk};
 use crate::cluster::NodeState;
-use crate::version;
 
 /// With fewer zones, one of them has at least half of a group's voters.
 const ZONES_MIN: usize = 3;
@@ -20,7 +19,6 @@ pub(super) fn problems(report: &Report) -> Vec<ClusterProblem> {
 pub(super) fn notices(report: &Report) -> impl Iterator<Item = Notice> {
     let single = [
         ("too_few_zones", too_few_zones(report)),
-        ("zones_pending", zones_pending(report)),
         ("leader_zone_empty", leader_zone_empty(report)),
         ("spare_nodes", spare_nodes(report)),
     ];
@@ -75,12 +73,6 @@ fn too_few_zones(report: &Report) -> Option<String> {
     })
 }
 
-fn zones_pending(report: &Report) -> Option<String> {
-    let nodes = names(report, |node| node.configured_zone.is_some())?;
-    (report.cluster_version < version::ZONES)
-        .then(|| format!("node.zone of {nodes} has no effect until every node is upgraded"))
-}
-
 fn leader_zone_empty(report: &Report) -> Option<String> {
     let zone = report.placement.settings.leader_zone.as_ref()?;
     report.active_nodes().all(|node| node.zone.as_ref() != Some(zone)).then(|| {
@@ -96,7 +88,7 @@ fn spare_nodes(report: &Report) -> Option<String> {
         node.state == Some(NodeState::Spare) && node.reachable && !node.controller
     })?;
     let would_help = !report.placement.settings.auto_groups && report.placement.missing_groups > 0;
-    (would_help && report.cluster_version >= version::ZONES).then(|| {
+    would_help.then(|| {
         format!(
             "no group needs {spares}; `rdbctl cluster set auto_groups=true` adds groups that use \
              every node"

@@ -2,8 +2,7 @@
 //!
 //! A node is authoritative about itself, and a leader about its group. If responses about a group
 //! differ, the higher term wins, then the leader's own view, then the higher commit index. The
-//! newest overview determines which nodes, groups and replicas exist. Nodes of release 0.1.0 send
-//! no overview.
+//! newest overview determines which nodes, groups and replicas exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,7 +125,7 @@ pub struct NodeHealth {
     /// The node's `node.zone`, if it was queried.
     #[serde(skip)]
     pub configured_zone: Option<String>,
-    /// The release that the node runs. `None` if it was not queried, or runs 0.3.0 or earlier.
+    /// The release that the node runs. `None` if it was not queried.
     pub release: Option<String>,
     /// Whether the node accepts requests. `None` if it was not queried.
     pub ready: Option<bool>,

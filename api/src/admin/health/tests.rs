@@ -22,7 +22,7 @@ struct Fixture {
 impl Fixture {
     /// `zones` has a letter for each node, or `-` for no zone. Both groups have these `voters`.
     fn new(zones: &str, voters: &[u64]) -> Self {
-        let mut overview = Overview { level: version::ZONES, ..Overview::default() };
+        let mut overview = Overview { level: version::MINIMUM, ..Overview::default() };
         let mut diagnostics = Diagnostics::default();
         for (node_id, zone) in (0..).zip(zones.chars()) {
             let name = format!("n{node_id}");
@@ -198,15 +198,6 @@ fn a_node_without_a_zone_is_a_problem_until_it_reports_one() {
 }
 
 #[test]
-fn a_zone_is_a_notice_until_the_upgrade_is_complete() {
-    let mut cluster = Fixture::new("---", &[0, 1, 2]);
-    cluster.diagnostics.zone = Some("a".to_owned());
-    cluster.assert_quiet();
-    cluster.overview.level = version::ZONES - 1;
-    assert_eq!(cluster.notices(), ["zones_pending"]);
-}
-
-#[test]
 fn a_leader_zone_without_active_nodes_is_a_notice() {
     let mut cluster = Fixture::new("abcd", &[0, 1, 2]);
     cluster.diagnostics.placement.settings.leader_zone = Some("d".to_owned());
@@ -294,7 +285,7 @@ fn a_slow_link_is_named_with_both_ends() {
 fn an_open_upgrade_is_a_notice_with_the_earliest_time_of_any_node() {
     let response = |node_id, finishes_ms| {
         let mut cluster = Fixture::new("---", &[0, 1, 2]);
-        let previous_release = "0.5.0".to_owned();
+        let previous_release = "0.6.0".to_owned();
         cluster.diagnostics.open_upgrade = Some(OpenUpgrade { previous_release, finishes_ms });
         cluster.response(node_id)
     };
@@ -305,7 +296,7 @@ fn an_open_upgrade_is_a_notice_with_the_earliest_time_of_any_node() {
     };
 
     let all = vec![response(0, Some(120_000)), response(1, Some(60_500)), response(2, None)];
-    assert!(message(all).contains("back to 0.5.0 until about 1970-01-01T00:01:00"));
+    assert!(message(all).contains("back to 0.6.0 until about 1970-01-01T00:01:00"));
     assert!(message(vec![response(1, None)]).contains("until you finish the upgrade"));
 }
 

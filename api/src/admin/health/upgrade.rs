@@ -1,10 +1,11 @@
-//! Reports an upgrade that can still be undone, and nodes that went back after it was finished.
+//! Reports an upgrade that can still be undone, and nodes whose release is too old.
 
 use super::Notice;
 use super::endpoints::EndpointResponse;
 use super::problem::ClusterProblem;
 use super::report::Report;
 use crate::auth::audit::time_text;
+use crate::version::upgrade_advice;
 
 impl Report {
     /// Adds what the nodes that have the current cluster version know about the upgrade.
@@ -46,16 +47,12 @@ pub(super) fn notice(report: &Report) -> Option<Notice> {
     Some(Notice { code: "upgrade_open".to_owned(), message })
 }
 
-/// Returns the problem of a node whose release does not support the cluster version.
+/// Returns the problem of a node whose release is too old to take part.
 pub(super) fn obsolete_node(report: &Report, name: &str) -> Option<ClusterProblem> {
     report.obsolete_nodes.contains(name).then(|| {
         ClusterProblem::new(
-            format!(
-                "{name} is rejected, because its release is too old for cluster version {}",
-                report.cluster_version
-            ),
-            "upgrade it to the release of the other nodes, and keep its data; a finished upgrade \
-             cannot be undone",
+            format!("{name} is rejected, because its release is too old"),
+            upgrade_advice(report.cluster_version),
         )
     })
 }

@@ -11,8 +11,9 @@ use super::{
     GroupState, NodeRecord, Phase, Placement, ReplicaRecord, State, Topology, VOTERS_MIN, Zone,
 };
 use crate::cluster::{Setting, Settings};
-use crate::limits::{CONTROLLERS_MAX, NODES_MAX, NODES_MAX_V4};
-use crate::{GroupId, Member, NodeId, Verdict, version};
+use crate::limits::CONTROLLERS_MAX;
+use crate::replay::Feature;
+use crate::{GroupId, Member, NodeId, Verdict};
 
 /// One change of the topology. Each one raises the cluster version to at least 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,13 +96,12 @@ pub enum PlacementSetting {
     AutoGroups(bool),
 }
 
-/// Encodes [`TopologyChange::RaiseTo`]. Versions up to 3 use the fixed names that older releases
-/// expect.
+/// Encodes [`TopologyChange::RaiseTo`]. Versions up to 3 have fixed names in stored logs.
 mod raise {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use crate::version::LATEST;
+    use crate::version::latest;
 
     #[derive(Serialize, Deserialize)]
     enum Encoded {
@@ -130,7 +130,7 @@ mod raise {
             Encoded::V1 => Ok(1),
             Encoded::V2 => Ok(2),
             Encoded::V3 => Ok(3),
-            Encoded::Later(version) if version > 3 && version <= LATEST => Ok(version),
+            Encoded::Later(version) if version > 3 && version <= latest() => Ok(version),
             Encoded::Later(_) => Err(D::Error::custom("unknown cluster version")),
         }
     }
@@ -168,7 +168,7 @@ impl Topology {
     pub fn apply(&mut self, change: &TopologyChange) -> Verdict {
         // Edit a copy, so that a change that fails halfway has no effect.
         let mut next = Self {
-            cluster_version: self.cluster_version.max(version::NODE_CHANGES),
+            cluster_version: self.cluster_version.max(Feature::NodeChanges.since()),
             version: self.version + 1,
             ..self.clone()
         };
@@ -229,7 +229,7 @@ impl Topology {
     }
 
     fn configure(&mut self, settings: &[Setting], placement: &[PlacementSetting]) -> Checked {
-        require(self.cluster_version >= version::ZONES)?;
+        require(self.has(Feature::Zones))?;
         for setting in placement {
             match setting {
                 PlacementSetting::LeaderZone(zone) => self.leader_zone.clone_from(zone),
@@ -240,7 +240,7 @@ impl Topology {
     }
 
     fn set_zone(&mut self, id: NodeId, zone: Option<Zone>) -> Checked {
-        require(self.cluster_version >= version::ZONES)?;
+        require(self.has(Feature::Zones))?;
         self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?.zone = zone;
         Ok(())
     }
@@ -305,12 +305,6 @@ impl Topology {
         }
         self.nodes.get_mut(&id).ok_or(Verdict::NotFound)?.controller = controller;
         self.check_capacity()
-    }
-
-    /// Returns the most nodes that the cluster may have, not counting controllers. The limit
-    /// follows the cluster version, so that a replay rejects the same registrations.
-    pub fn nodes_max(&self) -> usize {
-        if self.cluster_version >= version::LARGE_CLUSTERS { NODES_MAX } else { NODES_MAX_V4 }
     }
 
     fn check_capacity(&self) -> Checked {

@@ -206,8 +206,6 @@ fn check_range(range: &KeyRange) -> Result<(), InvalidTxn> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::action::Action;
-    use crate::version;
 
     fn put(key: &'static str) -> TxnOp {
         let operation =
@@ -249,11 +247,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_transaction_needs_a_higher_limit_and_cluster_version() {
+    fn a_wide_transaction_needs_a_higher_limit() {
         let wide = |ops| txn(vec![delete("a"); ops], vec![]);
         assert_eq!(wide(TXN_OPS_MAX + 1).validated(1, TXN_OPS_MAX), Err(InvalidTxn::TooManyOps));
-        assert_eq!(Action::Txn(wide(TXN_OPS_MAX)).cluster_version(), version::COORDINATION);
-        assert_eq!(Action::Txn(wide(TXN_OPS_MAX + 1)).cluster_version(), version::WIDE_TXNS);
         let nested = |count| txn(vec![TxnOp::Txn(Txn::default()); count], vec![]).check();
         assert_eq!(nested(TXN_OPS_MAX), Ok(()));
         assert_eq!(nested(TXN_OPS_MAX + 1), Err(InvalidTxn::TooManyOps));

@@ -76,7 +76,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         has_client_only_ca: peer.tls.client_only_ca.is_some(),
         advertised,
         etcd_txn_ops_max: etcd_txn_ops_max(check),
-        etcd_version: etcd_version(check),
+        etcd_version: etcd_version(check).unwrap_or_default(),
         etcd_serializable: etcd_serializable(check),
         log: slow_requests(check),
         ..request_limits(check, &name)

@@ -82,7 +82,6 @@ async fn position_of(node: &Node, cluster: &Cluster, id: NodeId) -> Option<Posit
         return None;
     }
     let mut client = client(cluster, id, |peer| &peer.read).ok()?;
-    // Releases up to 0.3.0 lack this call, and take no scheduled backups.
     let response = bounded(node, client.ticket(cluster.route(GroupId::META, id))).await.ok()?;
     let number = response.into_inner().number;
     (number != IDLE).then_some(Position { number, node: id })

@@ -12,8 +12,7 @@ use state::MetaState;
 use crate::placement::health::Health;
 use crate::sharding::{growth, progress};
 
-/// Checks the values, and returns the change that sets them. Without placement settings, it is
-/// one that older releases can apply.
+/// Checks the values, and returns the change that sets them.
 pub(super) fn change(
     settings: &[Setting],
     change: &PlacementChange,

@@ -12,7 +12,7 @@ fn cluster(zones: &str) -> (Topology, Health) {
     let members = nodes().map(|(id, _)| (id, member(id)));
     let mut topology = Topology::default().bootstrapped(members.collect(), 1);
     let mut health = Health::default();
-    topology.apply(&TopologyChange::RaiseTo(version::ZONES));
+    topology.apply(&TopologyChange::RaiseTo(api::version::MINIMUM));
     topology.apply(&TopologyChange::Set(vec![Setting::Replicas(3)]));
     for (node, zone) in nodes() {
         topology.apply(&TopologyChange::Zone { node, zone: zone.to_string().parse().ok() });
@@ -65,12 +65,4 @@ fn the_leader_zone_must_have_an_active_node() {
     assert!(matches!(set(Some("a b")), Err(RequestError::ChangeRefused(_))));
     assert_eq!(set(Some("b")), Ok("b".parse().ok()));
     assert_eq!(set(None), Ok(None));
-}
-
-#[test]
-fn older_settings_alone_need_no_upgrade() {
-    let required =
-        |change| required_version(&settings::change(&[Setting::Replicas(3)], &change).unwrap());
-    assert_eq!(required(PlacementChange::default()), version::NODE_CHANGES);
-    assert_eq!(required(PlacementChange::default().with_auto_groups(false)), version::ZONES);
 }

@@ -72,7 +72,7 @@ fn clusters_without_zones_get_the_decisions_of_release_0_3() {
     let trace = &mut Trace(0);
     for _ in 0..100 {
         let mut model = Model::old(trace.pick(9) as u64, trace.pick(6).try_into().unwrap());
-        model.topology.apply(&TopologyChange::RaiseTo(version::ZONES));
+        model.topology.apply(&TopologyChange::RaiseTo(version::MINIMUM));
         model.topology.apply(&TopologyChange::Set(vec![Setting::Replicas(trace.pick(6))]));
         model.put_on_machines(trace.pick(9) as u64);
         for event in 0..200 {

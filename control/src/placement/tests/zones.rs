@@ -10,7 +10,7 @@ impl Model {
     /// Creates a settled cluster with one node for each letter of `zones`.
     pub(super) fn in_zones(zones: &str, replicas: usize, groups: u32) -> Self {
         let mut model = Self::old(zones.len().min(9) as u64, groups);
-        model.topology.apply(&TopologyChange::RaiseTo(version::LATEST));
+        model.topology.apply(&TopologyChange::RaiseTo(version::latest()));
         model.topology.apply(&TopologyChange::Set(vec![Setting::Replicas(replicas)]));
         (10..=zones.len() as u64).for_each(|name| assert_eq!(model.start(name), Verdict::Done));
         (1..).zip(zones.chars()).for_each(|(id, zone)| model.report_zone(id, zone));

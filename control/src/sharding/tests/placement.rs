@@ -12,7 +12,7 @@ impl Model {
     /// A cluster of the latest version, with `collections` ordered collections.
     fn with_collections(groups: u32, collections: usize, seed: u64) -> Self {
         let mut model = Self::new(groups, seed);
-        model.topology().cluster_version = version::LATEST;
+        model.topology().cluster_version = version::latest();
         for _ in 0..collections {
             model.create();
         }

@@ -39,7 +39,7 @@ impl Confirm for Leader {
 }
 
 fn in_round(index: u64) -> ReadIndex {
-    ReadIndex { index, leader: None }
+    state::membership::log_id(1, api::NodeId(1), index).into()
 }
 
 const SECOND: Duration = Duration::from_secs(1);

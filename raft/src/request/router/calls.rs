@@ -3,13 +3,12 @@
 use tokio::time::Instant;
 
 use api::collection::Layout;
-use api::limits::KEY_BYTES_MAX_V3;
 use api::meta::BeginDrop;
 use api::service::{
-    Ack, Bounds, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Write,
-    WriteResult, Written,
+    Ack, Call, Consistency, Found, Get, Page, Range, RequestError, Scan, Write, WriteResult,
+    Written,
 };
-use api::{GroupId, Unavailable, Verdict, version};
+use api::{GroupId, Unavailable, Verdict};
 
 use super::{Executed, Router};
 
@@ -36,13 +35,6 @@ impl Router {
     pub async fn scan(&self, call: Call, scan: Scan) -> Result<Page, RequestError> {
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
-
-        // LMDB in an older release fails on a bound that is longer than its keys.
-        if let Range::Keys(Bounds { start, end, prefix }) = &scan.range
-            && end.iter().chain([start, prefix]).any(|key| key.len() > KEY_BYTES_MAX_V3)
-        {
-            self.require_version(cluster, version::LONG_KEYS, attempts.left()).await?;
-        }
 
         let name = &scan.collection;
         // An empty page would pass for the end of a list that has begun.

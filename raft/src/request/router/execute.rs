@@ -5,7 +5,6 @@ use bytes::Bytes;
 use api::limits::CLOCK_TOLERANCE_MS;
 use api::meta::MetaRequest;
 use api::service::{Call, RequestError, Route};
-use api::version::TIME_OFFSETS;
 use api::{
     CollectionId, Fingerprint, GroupId, Header, MetaCommand, MetaOperation, Outcome, ShardId,
 };
@@ -164,7 +163,6 @@ impl Proposal for MetaOperation {
 /// Returns the wall time if the meta group's time is ahead of it. Nodes check tokens against their
 /// wall clocks, so a token that was dated in group time would then stay valid for too long.
 fn wall_time_behind(cluster: &Cluster, issued_at_ms: u64) -> Option<u64> {
-    let is_supported = cluster.meta().ok()?.topology.cluster_version >= TIME_OFFSETS;
     let wall_ms = cluster.group(GroupId::META).ok()?.clock_ms();
-    (is_supported && issued_at_ms.saturating_sub(wall_ms) > CLOCK_TOLERANCE_MS).then_some(wall_ms)
+    (issued_at_ms.saturating_sub(wall_ms) > CLOCK_TOLERANCE_MS).then_some(wall_ms)
 }

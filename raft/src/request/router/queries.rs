@@ -7,7 +7,7 @@ use api::action::Maintenance;
 use api::collection::Layout;
 use api::query::{Query, QueryError, Read, Reply};
 use api::service::{Call, Consistency, RequestError};
-use api::{CollectionId, GroupId, ShardSet, version};
+use api::{CollectionId, GroupId, ShardSet};
 
 use super::{Router, Target};
 use crate::group::view::Cluster;
@@ -23,8 +23,7 @@ pub(super) struct ShardRead<'a> {
 }
 
 impl Router {
-    /// Looks up a collection for a request that needs the coordination features. `None` means that
-    /// it did not exist at some point during the call.
+    /// Looks up a collection. `None` means that it did not exist at some point during the call.
     pub async fn resolve<'n>(
         &self,
         call: Call,
@@ -32,7 +31,6 @@ impl Router {
     ) -> Result<Option<Target<'n>>, RequestError> {
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
-        self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
         self.existing_ordered_or_fresh(cluster, name, attempts).await
     }
 
@@ -63,7 +61,6 @@ impl Router {
     ) -> Result<Option<(Target<'n>, Vec<Reply>)>, RequestError> {
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
-        self.require_version(cluster, version::COORDINATION, attempts.left()).await?;
 
         loop {
             let mut target = self.collection(cluster, name, consistency, attempts).await?;

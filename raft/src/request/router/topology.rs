@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::service::{Call, RequestError};
 use api::topology::{Topology, TopologyChange};
-use api::{GroupId, Unavailable, Verdict, version};
+use api::{GroupId, Unavailable, Verdict};
 
 use super::Router;
 use crate::group::view::Cluster;
@@ -24,13 +24,7 @@ impl Router {
         Ok(cluster.topology())
     }
 
-    /// Returns the highest cluster version that is used as soon as all nodes support it.
-    pub fn rises_at_once_max() -> u32 {
-        failpoints::versions::rises_at_once_max(version::RISES_AT_ONCE_MAX)
-    }
-
-    /// Makes sure that the cluster version is at least `version`. It raises the version if all
-    /// nodes allow, unless that would close the way back to the previous release.
+    /// Fails unless the cluster version is at least `version`. A new feature calls this first.
     pub async fn require_version(
         &self,
         cluster: &Cluster,
@@ -41,19 +35,12 @@ impl Router {
             return Ok(());
         }
 
-        let call = Call::within(timeout);
-        // Whatever fails here, the caller's own request has not begun.
-        let not_begun = |_| RequestError::from(Unavailable::NoLeader { group: GroupId::META });
-        if version > Self::rises_at_once_max() {
-            // The upgrade may have been finished through another node a moment ago.
-            let topology = Box::pin(self.topology(cluster, call)).await.map_err(not_begun)?;
-            if topology.cluster_version < version {
-                return Err(RequestError::UpgradePending { nodes: cluster.outdated(version) });
-            }
-        } else {
-            cluster.check_supported(version)?;
-            let raise = TopologyChange::RaiseTo(version);
-            Box::pin(self.meta_write(cluster, call, raise)).await.map_err(not_begun)?;
+        // The upgrade may have been finished through another node a moment ago.
+        let topology = Box::pin(self.topology(cluster, Call::within(timeout))).await;
+        // Whatever has failed, the caller's own request has not begun.
+        let topology = topology.map_err(|_| Unavailable::NoLeader { group: GroupId::META })?;
+        if topology.cluster_version < version {
+            return Err(RequestError::UpgradePending { nodes: cluster.outdated(version) });
         }
         Ok(())
     }

@@ -20,7 +20,6 @@ use api::collection::{self, Layout, Settings};
 use api::meta::CreateCollection;
 use api::row::Lifetime;
 use api::service::{Call, Consistency, RequestError};
-use api::version::COORDINATION;
 use api::{
     Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId, ShardId,
     Unavailable, Verdict,
@@ -103,10 +102,6 @@ impl Router {
         };
         let cluster = &self.node.cluster()?;
         let attempts = &mut self.attempts(call);
-        let version = action.cluster_version();
-        if version > 0 {
-            self.require_version(cluster, version, attempts.left()).await?;
-        }
         let mut submission = Submission {
             name,
             action,
@@ -344,10 +339,6 @@ impl<'a> Submission<'a> {
         layout: Layout,
         attempts: &mut Attempts,
     ) -> Result<Target<'a>, RequestError> {
-        if layout == Layout::Ordered {
-            router.require_version(cluster, COORDINATION, attempts.left()).await?;
-        }
-
         // The inner request has an id of its own, because creating a collection is idempotent.
         let call = Call { actor: attempts.actor.clone(), ..Call::within(attempts.left()) };
         let name = self.name;

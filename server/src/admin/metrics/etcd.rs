@@ -105,7 +105,7 @@ pub(super) fn write(
 }
 
 fn write_member(page: &mut Exposition, state: &ServerState) {
-    let version = state.etcd_version();
+    let version = state.options.etcd_version;
     page.family(&VERSION).sample(&[&version.to_string()], 1_u8);
     page.family(&CLUSTER_VERSION).sample(&[&version.short()], 1_u8);
     page.family(&ID).sample(&[&format!("{:x}", state.service.status().node_id)], 1_u8);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::action::Action;
+use api::replay::PayloadFormat;
 use api::service::{self, Range};
-use api::version::METERED_ENTRIES;
 use api::{
     ApplyError, CollectionId, Command, CommandResult, Content, Epoch, Fingerprint, GroupId, Header,
     Operation, Outcome, Payload, RequestClass, RequestId, ShardId,
@@ -104,12 +104,13 @@ impl Harness {
 
     /// Applies one entry in a transaction of its own.
     pub(super) fn apply(&mut self, content: &Content) -> Vec<CommandResult> {
-        self.try_apply(&Payload::encode(self.time_ms, content)).unwrap()
+        self.try_apply(&Payload::encode_as(PayloadFormat::Unmetered, self.time_ms, content))
+            .unwrap()
     }
 
     /// Applies one entry as a cluster of version 5 encodes it.
     pub(super) fn apply_metered(&mut self, content: &Content) -> Vec<CommandResult> {
-        self.try_apply(&Payload::encode_for(METERED_ENTRIES, self.time_ms, content)).unwrap()
+        self.try_apply(&Payload::encode_as(PayloadFormat::Metered, self.time_ms, content)).unwrap()
     }
 
     /// Applies any payload; a fault leaves the tables as they were.
@@ -143,7 +144,7 @@ impl Harness {
     pub(super) fn apply_and_lose(&mut self, content: &Content) {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
         let mut txn = direct(environment, self.memtable.as_ref());
-        let payload = Payload::encode(self.time_ms, content);
+        let payload = Payload::encode_as(PayloadFormat::Unmetered, self.time_ms, content);
         machine.apply(rows, &mut txn, self.index + 1, &payload).unwrap();
         rows.write_back(&mut txn).unwrap();
         drop(txn);

@@ -6,7 +6,6 @@ use api::limits::{
     CLIENT_ID_SKEW, CLIENT_ID_TTL, INTERNAL_ID_SKEW, INTERNAL_ID_TTL, REPLAY_RESULT_BYTES_MAX,
 };
 use api::outcome::Value;
-use api::version::KEPT_IDS;
 use api::{
     ApplyError, Command, CommandResult, Content, Fingerprint, Header, Operation, Outcome, Payload,
     RequestClass, RequestId, Verdict,
@@ -152,7 +151,7 @@ fn from_cluster_version_6_on_no_load_makes_a_retry_run_again() {
         let mut harness = Harness::bounded(Bounds { items_max: 3, expired_per_entry: 64 });
         harness.assign(1, &[0]);
         // The later entries have the old format, like those of a leader whose meta group lags.
-        harness.try_apply(&Payload::encode_for(KEPT_IDS, harness.time_ms, &nothing())).unwrap();
+        harness.try_apply(&Payload::encode(harness.time_ms, &nothing())).unwrap();
         harness.install_copy();
 
         let mut sent = Vec::new();

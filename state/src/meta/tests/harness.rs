@@ -2,6 +2,7 @@
 
 use api::auth::audit::Actor;
 use api::limits::SHARDS;
+use api::replay::Feature;
 use api::reshard::{NewGroup, Reshard};
 use api::topology::TopologyChange;
 use api::{
@@ -41,7 +42,7 @@ impl Harness {
     /// A cluster of three nodes and `groups` data groups, at cluster version 2 and config 1.
     pub(crate) fn bootstrapped(groups: u32) -> Self {
         let mut harness = Self::new();
-        harness.run(MetaOperation::Change(TopologyChange::RaiseTo(api::version::RESHARDING)));
+        harness.run(MetaOperation::Change(TopologyChange::RaiseTo(Feature::Resharding.since())));
         harness.run(bootstrap(groups));
         harness
     }

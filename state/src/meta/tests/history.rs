@@ -1,6 +1,7 @@
 //! Tests that a numbered map never changes until it is trimmed from the history.
 
 use api::cluster::Map;
+use api::replay::Feature;
 use api::reshard::{Reshard, Size, Watermark};
 use api::service::RequestError;
 use api::topology::{Move, Phase, TopologyChange};
@@ -19,7 +20,7 @@ fn operations() -> Vec<MetaOperation> {
     vec![
         bootstrap(1),
         MetaOperation::CreateCollection { name: "books".to_owned() },
-        change(TopologyChange::RaiseTo(api::version::RESHARDING)),
+        change(TopologyChange::RaiseTo(Feature::Resharding.since())),
         reshard(add(None)),
         reshard(Reshard::OpenGroup(group)),
         change(TopologyChange::Place(place)),

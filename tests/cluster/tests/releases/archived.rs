@@ -8,11 +8,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use client::auth::Password;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tests::released::{self, V0_1, V0_2, V0_3, V0_4, V0_5};
+use tests::released::{self, V0_1, V0_2, V0_3, V0_4, V0_5, V0_6};
 use tests::replicas::compare;
-use tests::{Cluster, Options, binary};
+use tests::{Cluster, Command, Options, binary};
 
-use super::AS_OPERATOR;
+use super::{AS_OPERATOR, READY_MAX, start_with};
 
 /// The zone of each node, in the data of 0.4.0 and later.
 const ZONES: [&str; 5] = ["a", "b", "c", "a", "b"];
@@ -75,6 +75,33 @@ async fn the_archived_data_of_0_5_opens_whole() {
     assert_zones(&opens_whole(V0_5).await).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_data_of_0_6_opens_whole() {
+    assert_zones(&opens_whole(V0_6).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_data_of_0_1_opens_whole_with_one_node_dead() {
+    // `rdb dev` would start all five nodes, so the release runs first and reports their commands.
+    let (mut cluster, expected) = if let Some((data, expected)) = archived(V0_1, "data.tar.xz") {
+        let options = Options::default().binary(&released::binary(V0_1).await);
+        (Cluster::start_with(options.unpacked(&data)).await, expected)
+    } else {
+        written_now_by(V0_1).await
+    };
+    cluster.kill_all();
+
+    start_with(&mut cluster.nodes[1..], &binary::path());
+    for node in &cluster.nodes[1..] {
+        node.wait_ready(READY_MAX).await;
+    }
+    assert_content(&cluster, &expected).await;
+
+    start_with(&mut cluster.nodes[..1], &binary::path());
+    cluster.node(0).wait_ready(READY_MAX).await;
+    compare(&cluster).await;
+}
+
 async fn assert_zones(cluster: &Cluster) {
     let placement = cluster.operator().full_overview().await.unwrap().placement;
     let zones: Vec<_> = placement.node_zones.into_values().collect();
@@ -101,6 +128,11 @@ async fn the_archived_backup_of_0_5_restores_whole() {
     restores_whole(V0_5).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_backup_of_0_6_restores_whole() {
+    restores_whole(V0_6).await;
+}
+
 async fn restores_whole(release: &'static str) {
     let folder = tempfile::tempdir().unwrap();
     let (file, expected) = if let Some(found) = archived(release, "cluster.backup") {
@@ -108,7 +140,8 @@ async fn restores_whole(release: &'static str) {
     } else {
         let (old, expected) = written_now_by(release).await;
         let file = folder.path().join("backup");
-        old.shell(&format!("rdbctl {AS_OPERATOR} backup {}", file.display())).ok();
+        let rdbctl = released::rdbctl(release).await;
+        old.shell(&format!("{} {AS_OPERATOR} backup {}", rdbctl.display(), file.display())).ok();
         (file, expected)
     };
 
@@ -233,12 +266,13 @@ async fn written_now_by(release: &'static str) -> (Cluster, Expected) {
     let cluster = Cluster::start_with(options).await;
 
     let mut expected = Expected { collections: ["rows".to_owned()].into(), ..Expected::default() };
-    let client = cluster.library();
+    // Every release has `/command`.
+    let client = &cluster.node(0).client;
     for n in 0..500 {
         let (key, value) = (format!("k{n}"), "v".repeat(3 * n + 1));
-        client.kv("rows").put(&key, &value).await.unwrap();
+        client.ok(&Command::put_key("rows", &key, &value)).await;
         if n % 10 == 0 {
-            client.delete("rows", &key).await.unwrap();
+            client.ok(&Command::delete_key("rows", &key)).await;
         } else {
             expected.rows.push(("rows".to_owned(), key, value));
         }

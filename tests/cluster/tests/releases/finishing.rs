@@ -1,25 +1,24 @@
 //! Tests when the cluster version rises after an upgrade.
 //!
-//! Failpoints let this build play both releases: the old one supports only cluster version 5, and
-//! the new one lets version 6 wait.
+//! This build plays both releases. A failpoint gives the new one another cluster version, for which
+//! quotas have to wait.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use api::cluster::{Overview, WarningCode};
-use api::version::{LATEST, NUMBER_AND_PUSH};
+use api::version::{MINIMUM, PREVIOUS_RELEASE};
 use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::workload::Workload;
-use tests::{Cluster, Node, Options, binary};
+use tests::{Cluster, Node, Options, Response};
 use tokio::time::sleep;
 
-use super::from_0_4::NEW_TXNS;
-use super::{AS_OPERATOR, READY_MAX};
+use super::{AS_OPERATOR, READY_MAX, wait_until_status_names_as_too_old};
 use crate::backup::coordination::ok;
 
-const OLD_VERSION: u32 = NUMBER_AND_PUSH - 1;
+const OLD_VERSION: u32 = MINIMUM;
+const NEW_VERSION: u32 = MINIMUM + 1;
+const NEW_RELEASE: &str = env!("CARGO_PKG_VERSION");
 const WAIT_MAX: Duration = Duration::from_secs(90);
 /// The wait of the tests in which the version rises by itself.
 const SHORT_WAIT: Duration = Duration::from_secs(3);
@@ -28,29 +27,17 @@ const SHORT_WAIT: Duration = Duration::from_secs(3);
 fn new_release(finish_after: &str) -> Vec<String> {
     vec![
         "env".to_owned(),
-        format!("RDB_RISES_AT_ONCE_MAX={OLD_VERSION}"),
+        "RDB_NEXT_RELEASE=1".to_owned(),
         format!("RDB_CLUSTER_FINISH_UPGRADE_AFTER={finish_after}"),
     ]
 }
 
-fn old_release() -> Vec<String> {
-    let mut words = new_release("never");
-    words.push(format!("RDB_SUPPORTED_VERSION={OLD_VERSION}"));
-    words
-}
+/// The old release needs no such arguments.
+const OLD_RELEASE: &[String] = &[];
 
 /// Starts three nodes of the old release, with an ordered collection.
 async fn old_cluster() -> Cluster {
-    let folder = tempfile::tempdir().unwrap();
-    let script = folder.path().join("rdb");
-    let command = format!("exec {} '{}' \"$@\"", old_release().join(" "), binary::path().display());
-    fs::write(&script, format!("#!/bin/sh\n{command}\n")).unwrap();
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-
-    let mut cluster = Cluster::start_with(Options::default().nodes(3).program(&script)).await;
-    for node in &mut cluster.nodes {
-        node.command[0] = binary::path().display().to_string();
-    }
+    let cluster = Cluster::start_with(Options::default().nodes(3)).await;
     ok(&cluster, "PUT", "/v1/collections/jobs", r#"{"layout": "ordered"}"#).await;
     assert_eq!(cluster.overview().await.level, OLD_VERSION);
     cluster
@@ -82,25 +69,12 @@ async fn assert_version_stays(cluster: &Cluster) {
 }
 
 async fn wait_for_latest_version(cluster: &Cluster) {
-    cluster.wait_overview("the latest version", |overview| overview.level == LATEST).await;
+    cluster.wait_overview("the latest version", |overview| overview.level == NEW_VERSION).await;
 }
 
-/// Waits until `rdbctl status` has the cause as a problem, even if it does not query that node.
-pub(super) async fn wait_until_status_names_as_too_old(cluster: &Cluster, node: &Node) {
-    let problem = format!("{} is rejected, because its release is too old", node.name);
-    let only_another = format!("--endpoints {}", cluster.beside(node).client.base());
-    for flags in ["", &only_another] {
-        until("the cause in the status", WAIT_MAX, async || {
-            let status = cluster.shell(&format!("rdbctl status {flags}"));
-            let is_named = status.out.contains(&problem) && !status.out.contains("healthy");
-            if is_named { Ok(()) } else { Err(format!("{status:?}")) }
-        })
-        .await;
-    }
-
-    // An older rdbctl shows only this.
-    let warning = format!("the release of {} is too old", node.name);
-    cluster.wait_warning(WarningCode::UpgradePending, &warning).await;
+async fn use_the_new_feature(node: &Node) -> Response {
+    let quota = r#"{"quota_bytes": 1000000}"#;
+    node.client.request("PATCH", "/v1/collections/jobs", quota).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,25 +86,28 @@ async fn new_features_wait_for_the_command_and_then_work_through_every_node() {
     }
     cluster.shell("rdbctl wait --for 2m").ok();
     let status = cluster.shell("rdbctl status").ok();
-    assert!(status.contains("you can go back to 0.5.0 until about 2"), "{status}");
+    assert!(status.contains(&format!("go back to {PREVIOUS_RELEASE} until about 2")), "{status}");
     let health = cluster.node(0).client.page("/v1/health").await.unwrap().text();
     assert!(health.contains(r#""upgrade_open""#), "{health}");
 
-    for (node, txn) in cluster.nodes.iter().zip(NEW_TXNS.into_iter().cycle()) {
-        let response = node.client.request("POST", "/v1/txn/jobs", txn).await.unwrap();
+    for node in &cluster.nodes {
+        let response = use_the_new_feature(node).await;
         assert_eq!(response.header("rdb-error"), "upgrade_pending", "{response:?}");
         assert!(response.text().contains("rdbctl cluster finish-upgrade"), "{response:?}");
     }
     let planned: Value = cluster.shell("rdbctl cluster finish-upgrade --dry-run -o json").json();
-    assert_eq!(planned, json!({"previous_level": OLD_VERSION, "level": LATEST, "dry_run": true}));
+    assert_eq!(
+        planned,
+        json!({"previous_level": OLD_VERSION, "level": NEW_VERSION, "dry_run": true})
+    );
     assert_eq!(cluster.overview().await.level, OLD_VERSION);
 
     // Only a cluster with auth has an audit log.
     cluster.operator().enable_auth(false, None).await.unwrap();
     let finished = cluster.shell("rdbctl cluster finish-upgrade").ok();
     assert!(finished.contains("cannot be undone"), "{finished}");
-    for (node, txn) in cluster.nodes.iter().zip(NEW_TXNS.into_iter().cycle()) {
-        let response = node.client.request("POST", "/v1/txn/jobs", txn).await.unwrap();
+    for node in &cluster.nodes {
+        let response = use_the_new_feature(node).await;
         assert_eq!(response.status, 200, "{response:?}");
         wait_for_open_upgrade(node, false).await;
     }
@@ -144,7 +121,7 @@ async fn the_version_waits_for_an_old_node_and_then_rises_by_itself() {
     let cluster = old_cluster().await;
     let short = new_release(&format!("{}s", SHORT_WAIT.as_secs()));
     let last = cluster.node(2);
-    // A node that really is old lacks the route, but one with the failpoint has it.
+    // An old node would see nothing to finish.
     let finish = format!("rdbctl cluster finish-upgrade -e {}", cluster.node(0).client.base());
 
     restart_as(&cluster.nodes[..2], &short).await;
@@ -169,7 +146,7 @@ async fn lose_a_node_during_the_wait() -> (Cluster, Duration) {
             until("the start of the wait", WAIT_MAX, async || {
                 let status = node.client.page("/v1/status").await.map_err(|none| none.why)?.json();
                 let has_begun =
-                    status["open_upgrade"].is_object() || status["cluster"]["level"] == LATEST;
+                    status["open_upgrade"].is_object() || status["cluster"]["level"] == NEW_VERSION;
                 if has_begun { Ok(()) } else { Err(status.to_string()) }
             })
             .await;
@@ -207,7 +184,7 @@ async fn the_version_stays_with_never_and_rises_with_a_wait_that_spans_a_change_
     assert!(status.contains("until you finish the upgrade"), "{status}");
 
     // An old node holds the version while the others get the new setting.
-    restart_as(&cluster.nodes[..1], &old_release()).await;
+    restart_as(&cluster.nodes[..1], OLD_RELEASE).await;
     restart_as(&cluster.nodes[1..], &new_release("10s")).await;
     restart_as(&cluster.nodes[..1], &new_release("10s")).await;
     let leader = cluster.leader(0).await;
@@ -235,7 +212,7 @@ async fn going_back_cancels_the_wait_but_silence_does_not() {
     cluster.shell("rdbctl cluster finish-upgrade").fails(6, &cluster.node(2).name);
     wait_for_open_upgrade(cluster.node(0), true).await;
 
-    cluster.node(2).start_through(&old_release());
+    cluster.node(2).start_through(OLD_RELEASE);
     wait_for_open_upgrade(cluster.node(0), false).await;
     cluster.node(2).wait_ready(READY_MAX).await;
 
@@ -253,9 +230,12 @@ async fn a_node_that_goes_back_too_late_is_named_and_recovers_when_upgraded_agai
     let late = cluster.node(2);
 
     late.terminate();
-    late.start_through(&old_release());
+    late.start_through(OLD_RELEASE);
     late.wait_reason(&["too old for cluster version", "upgrade this node"], READY_MAX).await;
-    wait_until_status_names_as_too_old(&cluster, late).await;
+    wait_until_status_names_as_too_old(&cluster, late, NEW_RELEASE).await;
+    // The old release's rdbctl shows only this.
+    let warning = format!("the release of {} is too old", late.name);
+    cluster.wait_warning(WarningCode::UpgradePending, &warning).await;
 
     restart_as(&cluster.nodes[2..], &new_release("0s")).await;
     cluster.shell("rdbctl wait --for 2m").ok();
@@ -265,12 +245,14 @@ async fn a_node_that_goes_back_too_late_is_named_and_recovers_when_upgraded_agai
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_goes_back_too_late_and_keeps_running_is_replaced() {
     let cluster = Cluster::start_with(Options::default().nodes(4).replicas(3)).await;
+    restart_as(&cluster.nodes, &new_release("0s")).await;
+    wait_for_latest_version(&cluster).await;
     cluster.wait_idle().await;
     let late = cluster.holder(&[1]).await;
 
     late.terminate();
-    late.start_through(&old_release());
-    wait_until_status_names_as_too_old(&cluster, late).await;
+    late.start_through(OLD_RELEASE);
+    wait_until_status_names_as_too_old(&cluster, late, NEW_RELEASE).await;
     cluster.rdbctl_eventually("cluster set replace_after=5s --no-wait").await;
 
     until("its replacement", WAIT_MAX, async || {

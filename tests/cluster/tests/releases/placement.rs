@@ -4,44 +4,37 @@ use std::collections::BTreeSet;
 
 use api::cluster::{AdminOp, Map};
 use api::collection::Layout;
-use api::limits::NODES_MAX_V4;
 use api::version;
 use tests::released::{self, V0_3};
 use tests::replicas::compare;
 use tests::workload::Workload;
 use tests::{Cluster, Node, Options, binary};
 
-use super::{PROGRESS_MAX, READY_MAX, restart};
+use super::{PROGRESS_MAX, READY_MAX, start_with};
 use crate::backup::coordination::ok;
-use crate::dev::{add_node, failed};
 use crate::placement::wait_until_any_zone_may_fail;
 
+/// The most nodes that release 0.3.0 allows.
+const NODES: usize = 9;
 /// Ordered collections. The first one gets the checked writes.
 const STORES: [&str; 4] = ["events", "jobs", "leases", "pods"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_from_0_3_moves_no_data_until_zones_or_new_settings_are_used() {
     let mut cluster = start_with_spares_and_uneven_stores().await;
-    let load = Workload::without_failures(&cluster.library(), STORES[0]);
-    load.wait_acknowledged(20, PROGRESS_MAX).await;
     let before = cluster.wait_idle().await;
     let map_before = map(&cluster).await;
     assert_eq!(stores_per_group(&map_before), [4, 0]);
-    failed(add_node(&cluster, &[]), 2, "more than 9 nodes until");
-    failed(add_node(&cluster, &["--zone", "a"]), 2, "zones until");
 
-    let last = NODES_MAX_V4 - 1;
-    restart(&cluster.nodes[..last]).await;
-    new_settings_wait_for(&cluster, cluster.node(last)).await;
-    let tenth = cluster.add_node(0);
-    let reason = ["at most 9 nodes", "upgrade", &cluster.node(last).name];
-    cluster.node(tenth).wait_reason(&reason, READY_MAX).await;
-    cluster.node(tenth).kill();
-
-    restart(&cluster.nodes[last..tenth]).await;
-    cluster.wait_overview("the latest version", |now| now.level == version::LATEST).await;
+    cluster.kill_all();
+    start_with(&mut cluster.nodes, &binary::path());
+    for node in &cluster.nodes {
+        node.wait_ready(READY_MAX).await;
+    }
+    let load = Workload::without_failures(&cluster.library(), STORES[0]);
     load.wait_acknowledged(100, PROGRESS_MAX).await;
     let after = cluster.wait_idle().await;
+    assert_eq!(after.level, version::MINIMUM);
     assert_eq!(after.version, before.version + 1, "only the cluster version may change");
     assert_eq!(map(&cluster).await, map_before);
 
@@ -52,6 +45,7 @@ async fn an_upgrade_from_0_3_moves_no_data_until_zones_or_new_settings_are_used(
     cluster.wait_idle().await;
     assert_eq!(stores_per_group(&map(&cluster).await), [2, 2]);
 
+    let tenth = cluster.prepare_node(0);
     start_in_zone(cluster.node(tenth), "a").await;
     assert_eq!(cluster.wait_idle().await.nodes.len(), 10);
     load.finish().await.verify(&cluster.clients()).await;
@@ -59,34 +53,15 @@ async fn an_upgrade_from_0_3_moves_no_data_until_zones_or_new_settings_are_used(
 }
 
 /// Starts a full cluster of 0.3.0 with three spare nodes, and a second group that has no store.
-/// Each node runs this build from its next start on.
 async fn start_with_spares_and_uneven_stores() -> Cluster {
     let release = released::binary(V0_3).await;
-    let options = Options::default().nodes(NODES_MAX_V4).replicas(3).groups(1).binary(&release);
-    let mut cluster = Cluster::start_with(options).await;
+    let options = Options::default().nodes(NODES).replicas(3).groups(1).binary(&release);
+    let cluster = Cluster::start_with(options).await;
     for store in STORES {
         ok(&cluster, "PUT", &format!("/v1/collections/{store}"), r#"{"layout": "ordered"}"#).await;
     }
     cluster.run_admin_op(AdminOp::AddGroup { replicas: None }).await;
-    for node in &mut cluster.nodes {
-        node.command[0] = binary::path().display().to_string();
-    }
     cluster
-}
-
-async fn new_settings_wait_for(cluster: &Cluster, old: &Node) {
-    for (method, path, body) in [
-        ("PATCH", "/v1/cluster/settings", r#"{"leader_zone": "a"}"#),
-        ("PATCH", "/v1/cluster/settings", r#"{"auto_groups": true}"#),
-        ("POST", "/v1/groups", r#"{"for": "events"}"#),
-    ] {
-        let response = cluster.node(0).client.request(method, path, body).await.unwrap();
-        assert_eq!(response.header("rdb-error"), "upgrade_pending", "{body}: {response:?}");
-        assert!(response.text().contains(&old.name), "{body}: {response:?}");
-        // The old node must not execute the part of the request that it understands.
-        let response = old.client.request(method, path, body).await.unwrap();
-        assert_eq!(response.status, 400, "{body}: {response:?}");
-    }
 }
 
 /// Restarts the nodes in three zones, with all replicas of group 1 in the same one. Asserts that

@@ -474,10 +474,14 @@ async fn an_upgrade_heals_the_disks_that_release_0_4_has_filled() {
     let client = cluster.another_client(0);
     let rows = fill(&client, "rows").await;
 
-    for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
+    for node in &cluster.nodes {
         node.terminate();
+    }
+    for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
         node.command[0] = binary::path().display().to_string();
         disk.start(node);
+    }
+    for node in &cluster.nodes {
         node.wait_ready(WAIT_MAX).await;
     }
 

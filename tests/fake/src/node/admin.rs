@@ -66,7 +66,7 @@ impl Admin for Fake {
 
         let mut finished = FinishedUpgrade::default();
         finished.previous_level = self.status().cluster.unwrap_or_default().level;
-        finished.level = api::version::LATEST;
+        finished.level = api::version::latest();
         finished.dry_run = dry_run;
         after.map_or(Ok(finished), Err)
     }

@@ -1,4 +1,4 @@
-//! Tests upgrades from release 0.5.0, and the way back to it.
+//! Tests upgrades from release 0.6.0, and the way back to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use api::cluster::AdminOp;
 use api::collection::Layout;
-use api::version::{LATEST, PREVIOUS_RELEASE, RISES_AT_ONCE_MAX};
+use api::limits::KEY_BYTES_MAX;
+use api::version::{MINIMUM, PREVIOUS_RELEASE, latest};
 use serde_json::Value;
 use tests::deadline::until;
-use tests::released::{self, V0_5};
+use tests::proxy::Proxy;
+use tests::released::{self, V0_6};
 use tests::replicas::compare;
-use tests::workload::Workload;
-use tests::{Cluster, Node, Options, binary};
+use tests::workload::{Size, Workload};
+use tests::{Cluster, Command, NODES, Node, Options, Protocol, binary};
 
-use super::from_0_4::NEW_TXNS;
 use super::{
-    AS_OPERATOR, PROGRESS_MAX, READY_MAX, SIZE, coordination_requests, rolling_upgrade,
-    several_of_everything, upgrade_all_at_once,
+    AS_OPERATOR, PROGRESS_MAX, READY_MAX, SIZE, cluster_of, has_voters, several_of_everything,
+    start_with,
 };
 use crate::backup::coordination::ok;
 
@@ -28,24 +29,68 @@ const BLOB: &[u8] = &[7; 8192];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_keeps_all_writes() {
-    let while_mixed = async |cluster: &mut Cluster| use_the_old_features(cluster).await;
-    let cluster = rolling_upgrade(V0_5, while_mixed).await;
+    let mut cluster = cluster_of(V0_6, NODES).await;
+    several_of_everything(cluster.node(0), 90).await;
+    let proxy = Proxy::for_cluster(&cluster).await;
+    // Compared while one node still runs the release, and when all run this build.
+    for (part, upgraded) in [("most", 0..4), ("all", 4..5)] {
+        let load = Workload::start(cluster.clients(), part, SIZE);
+        let clients = [Protocol::Http1, Protocol::Http2].map(|protocol| proxy.client(protocol));
+        let size = Size { writers: 1, readers: 1, ..SIZE };
+        let proxied = Workload::start(clients.into(), &format!("proxied-{part}"), size);
+        for index in upgraded {
+            load.wait_acknowledged(100, PROGRESS_MAX).await;
+            upgrade(&mut cluster, index).await;
+            // Whichever build leads, the other follows.
+            tokio::join!(
+                several_of_everything(cluster.node(index), 10 + index),
+                several_of_everything(cluster.node(4), 20 + index),
+            );
+        }
+        match part {
+            "most" => use_the_old_features(&cluster).await,
+            _ => has_voters(&cluster, NODES).await,
+        }
+        load.wait_acknowledged(100, PROGRESS_MAX).await;
+        let (write_log, proxied) = (load.finish().await, proxied.finish().await);
+        assert!(
+            proxied.single_puts().1.is_empty(),
+            "through the proxy: {}",
+            proxied.last_failure()
+        );
+        proxied.verify(&cluster.clients()).await;
+        write_log.verify(&cluster.clients()).await;
+        quoted_keys_run_once(&cluster, "new-first", 0).await;
+        quoted_keys_run_once(&cluster, "old-first", 4).await;
+        compare(&cluster).await;
+    }
 
     assert_data_of_the_old_features(&cluster.library()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn upgrade_all_at_once_keeps_all_data_and_deduplicates_old_requests() {
-    upgrade_all_at_once(V0_5).await;
+/// Restarts the node with this build, after the others have taken snapshots beyond its log.
+async fn upgrade(cluster: &mut Cluster, index: usize) {
+    cluster.node(index).terminate();
+    several_of_everything(cluster.beside(cluster.node(index)), index).await;
+    start_with(&mut cluster.nodes[index..=index], &binary::path());
+    cluster.node(index).wait_ready(READY_MAX).await;
+}
+
+/// Sends one write to every node, with an idempotency key in quotes.
+async fn quoted_keys_run_once(cluster: &Cluster, key: &str, first: usize) {
+    let append = Command::append("quoted", key, "x").id(format!("\"{key}\""));
+    for node in cluster.nodes.iter().cycle().skip(first).take(cluster.nodes.len()) {
+        assert_eq!(node.client.ok(&append).await.triple().value, "x", "at {}", node.name);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_goes_forward_back_and_forward_again_under_load() {
-    let old = released::binary(V0_5).await;
-    let old_rdbctl = released::rdbctl(V0_5).await;
+    let old = released::binary(V0_6).await;
+    let old_rdbctl = released::rdbctl(V0_6).await;
     let destination = tempfile::tempdir().unwrap();
     let options = Options::default()
-        .nodes(3)
+        .nodes(NODES)
         .small_snapshots()
         .set("limits.request_timeout", "10s")
         .set("backup.to", destination.path().to_str().unwrap())
@@ -62,7 +107,7 @@ async fn a_cluster_goes_forward_back_and_forward_again_under_load() {
     cluster.rdbctl_eventually("snapshot").await;
     cluster.rdbctl_eventually(&format!("{AS_OPERATOR} backup manual.backup")).await;
     let scheduled = copy_next_scheduled_backup(&cluster, destination.path()).await;
-    assert_eq!(cluster.overview().await.level, RISES_AT_ONCE_MAX);
+    assert_eq!(cluster.overview().await.level, MINIMUM);
 
     let log_lengths: Vec<_> = cluster.nodes.iter().map(|node| node.log().len()).collect();
     roll(&mut cluster, &old, &load, 1).await;
@@ -80,7 +125,7 @@ async fn a_cluster_goes_forward_back_and_forward_again_under_load() {
     roll(&mut cluster, &binary::path(), &load, 2).await;
     assert_releases(&cluster, env!("CARGO_PKG_VERSION")).await;
     cluster.rdbctl_eventually("cluster finish-upgrade").await;
-    cluster.wait_overview("the latest version", |overview| overview.level == LATEST).await;
+    cluster.wait_overview("the latest version", |overview| overview.level == latest()).await;
     load.wait_acknowledged(50, PROGRESS_MAX).await;
     load.finish().await.verify(&cluster.clients()).await;
     assert_data_of_the_old_features(&cluster.library()).await;
@@ -122,11 +167,19 @@ async fn assert_releases(cluster: &Cluster, expected: &str) {
 }
 
 async fn use_the_old_features(cluster: &Cluster) {
-    for (method, path, body) in coordination_requests() {
-        ok(cluster, method, &path, body).await;
-    }
-    for txn in NEW_TXNS {
-        ok(cluster, "POST", "/v1/txn/jobs", txn).await;
+    let long_key = format!("/v1/kv/kept-90/{}", "k".repeat(KEY_BYTES_MAX));
+    for (method, path, body) in [
+        ("PUT", "/v1/kv/kept-90/ttl?ttl_ms=3600000", "v"),
+        ("PUT", &long_key, "v"),
+        ("PATCH", "/v1/collections/kept-90", r#"{"history": {}}"#),
+        ("PUT", "/v1/collections/jobs", r#"{"layout": "ordered"}"#),
+        ("POST", "/v1/txn/jobs", r#"{"then": [{"put": {"key": "k", "value": "v"}}]}"#),
+        ("POST", "/v1/txn/jobs", r#"{"compare": [{"key": "n", "number": 0}]}"#),
+        ("POST", "/v1/txn/jobs", r#"{"then": [{"push": {"key": "n", "values": ["v"]}}]}"#),
+        ("POST", "/v1/leases/jobs?ttl_ms=3600000", ""),
+        ("POST", "/v1/locks/jobs/lock?ttl_ms=3600000", ""),
+    ] {
+        ok(cluster, method, path, body).await;
     }
 
     let client = cluster.library();
