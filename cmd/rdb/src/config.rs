@@ -119,8 +119,7 @@ pub struct Problems(pub Vec<String>);
 /// Merges the flags with the file and the environment. Also returns warnings about variables
 /// that look misspelled, and about paths.
 pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
-    let environment: BTreeMap<String, String> =
-        std::env::vars().filter(|(name, _)| name.starts_with("RDB_")).collect();
+    let environment = own_variables()?;
     let path = flags.file.or_else(|| environment.get(flags::FILE_VARIABLE).map(PathBuf::from));
     let file = path.map(read).transpose()?;
     let mut warnings: Vec<_> = environment
@@ -141,6 +140,16 @@ pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
     let merged = Merged::from_sources(&Sources { flags: flags.given, environment, file })?;
     warnings.extend(merged.path_warnings());
     Ok((merged, warnings))
+}
+
+/// Returns the `RDB_*` variables. Those of other programs may hold any bytes.
+fn own_variables() -> Result<BTreeMap<String, String>, Problems> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let read = |name: String| match std::env::var(&name) {
+        Ok(value) => Ok((name, value)),
+        Err(_) => Err(Problems(vec![format!("{name} is not valid UTF-8")])),
+    };
+    names.filter(|name| name.starts_with("RDB_")).map(read).collect()
 }
 
 fn read(path: PathBuf) -> Result<(PathBuf, String), Problems> {

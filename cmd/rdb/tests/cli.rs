@@ -231,6 +231,17 @@ fn settings_in_utf_16_are_read_and_a_malformed_byte_is_located() {
 }
 
 #[test]
+fn a_malformed_byte_in_the_environment_matters_only_in_a_setting() {
+    let folder = tempfile::tempdir().unwrap();
+    let show = |name| shell(folder.path(), &format!(r"{name}=$(printf 'Z\374') $RDB config show"));
+    assert!(show("CITY").status.success());
+
+    let output = show("RDB_NODE_ZONE");
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("RDB_NODE_ZONE is not valid UTF-8"));
+}
+
+#[test]
 fn certs_reads_a_ca_with_a_byte_order_mark_and_writes_it_without() {
     let folder = tempfile::tempdir().unwrap();
     let script = r"$RDB dev certs db1 --data-dir dev
