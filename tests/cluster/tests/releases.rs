@@ -89,6 +89,10 @@ async fn wait_until_status_names_as_too_old(cluster: &Cluster, node: &Node, upgr
         .await;
     }
 
-    let log = cluster.beside(node).log();
-    assert!(log.contains(&format!("the release of {} is too old; {advice}", node.name)), "{log}");
+    let warning = format!("the release of {} is too old; {advice}", node.name);
+    until("the cause in the log", READY_MAX, async || {
+        let log = cluster.beside(node).log();
+        if log.contains(&warning) { Ok(()) } else { Err(log) }
+    })
+    .await;
 }

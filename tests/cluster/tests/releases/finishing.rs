@@ -108,7 +108,7 @@ async fn new_features_wait_for_the_command_and_then_work_through_every_node() {
     assert!(finished.contains("cannot be undone"), "{finished}");
     for node in &cluster.nodes {
         let response = use_the_new_feature(node).await;
-        assert_eq!(response.status, 200, "{response:?}");
+        assert_eq!(response.status, 204, "{response:?}");
         wait_for_open_upgrade(node, false).await;
     }
     assert!(cluster.shell("rdbctl cluster finish-upgrade").ok().contains("nothing to finish"));
