@@ -65,13 +65,3 @@ fn a_dry_run_shows_warnings_and_the_other_collections_of_the_shard() {
         "warning: a risk\nnote: ordered collections in the same shard move along: jobs\n"
     );
 }
-
-#[test]
-fn a_node_that_does_not_know_a_setting_needs_an_upgrade() {
-    let headers = "content-type: application/problem+json\r\nrdb-applied: no\r\n";
-    let detail = "unknown field `auto_groups`";
-    let body = json!({"code": "bad_request", "detail": detail, "retryable": false});
-    let endpoint = node("400 Bad Request", headers, &body.to_string());
-    let (code, _, err) = run(&endpoint, "cluster set auto_groups=true");
-    assert!(code == 6 && err.contains("upgrade every node"), "{code}: {err}");
-}

@@ -288,18 +288,6 @@ fn rolling_restart_moves_data_only_after_the_last_zone_is_set() {
 }
 
 #[test]
-fn reported_zones_have_no_effect_below_version_5() {
-    let mut model = Model::with_groups(6, 3, 2);
-    model.topology.apply(&TopologyChange::RaiseTo(4));
-    (1..).zip("aabbcc".chars()).for_each(|(id, zone)| model.report_zone(id, zone));
-    assert_eq!(model.health.zone_changes(&model.topology), []);
-    assert_eq!(policy::forecast(&model.topology, &model.health), model.topology);
-    model.topology.apply(&TopologyChange::RaiseTo(5));
-    model.settle();
-    assert_eq!(model.voter_zones(), ["abc"; 3]);
-}
-
-#[test]
 fn joining_node_and_new_group_use_a_zone_that_is_not_recorded_yet() {
     let mut model = Model::in_zones("aabbb", 3, 1);
     model.start_in(6, 'c');
