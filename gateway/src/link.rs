@@ -6,13 +6,12 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::wire::headers::{STALLED, TIME};
 use certificates::{Reloading, handshake};
 use hyper::client::conn::http2::{self, SendRequest};
-use hyper::header::DATE;
-use hyper::{HeaderMap, Request, StatusCode};
+use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use runtime::budget::MemoryBudget;
@@ -95,8 +94,7 @@ pub(crate) enum Health {
 #[derive(Debug)]
 struct Session {
     connection: SendRequest<Body>,
-    /// `None` if the node does not accept the gateway's certificate as that of a proxy.
-    stream: Option<Stream>,
+    stream: Stream,
 }
 
 /// The result of sending a request to one node.
@@ -168,28 +166,20 @@ impl NodeLink {
     ) -> Attempt {
         let session = self.session.lock().clone();
         let Some(session) = session else { return Attempt::Unsent };
-        // A node accepts request ids only from a proxy, so it would apply a repeated call twice.
-        let cannot_dedup = pending.is_grpc() && session.stream.is_none();
-        if cannot_dedup && pending.is_repeat() {
-            return Attempt::Unsent;
-        }
 
         let attempt_timeout = pending.attempt_timeout();
-        let can_resend = pending.is_buffered() && !cannot_dedup;
+        let can_resend = pending.is_buffered();
         let is_abandoned =
             || can_resend && self.health() == Some(Health::Stalled) && another_serves();
         let exchange = async {
-            match (&session.stream, pending.stream_message()) {
-                (Some(stream), Some(request)) => stream.send(request).await,
+            match pending.stream_message() {
+                Some(request) => session.stream.send(request).await,
                 // Boxed, so that this rare path does not enlarge every request's future.
-                _ => Box::pin(self.send_alone(session.connection.clone(), pending)).await,
+                None => Box::pin(self.send_alone(session.connection.clone(), pending)).await,
             }
         };
         let attempt = wait(pin!(exchange), attempt_timeout, is_abandoned).await;
 
-        if cannot_dedup && matches!(attempt, Attempt::Lost) {
-            pending.forbid_retry();
-        }
         if let Attempt::Response(response) = &attempt
             && response.headers().contains_key(STALLED)
         {
@@ -275,7 +265,8 @@ impl NodeLink {
             let _ended = driver.await;
         });
 
-        let stream = Stream::open(connection.clone(), self.budget.clone()).await.ok();
+        let stream = Stream::open(connection.clone(), self.budget.clone()).await;
+        let stream = stream.map_err(|status| io::Error::other(status.message()))?;
         Ok((Session { connection, stream }, ended))
     }
 
@@ -284,7 +275,7 @@ impl NodeLink {
     /// complete.
     async fn monitor(&self, session: Arc<Session>, ended: JoinHandle<()>) {
         let checks = async {
-            while !session.stream.as_ref().is_some_and(Stream::has_ended) {
+            while !session.stream.has_ended() {
                 let (health, time_ms) = self.timed_check(&session).await;
                 *self.health.lock() = health;
                 *self.time.lock() = time_ms.map(|time_ms| (time_ms, Instant::now()));
@@ -341,31 +332,6 @@ async fn check(mut connection: SendRequest<Body>) -> (Health, Option<u64>) {
 
     let headers = response.headers();
     let health = if headers.contains_key(STALLED) { Health::Stalled } else { Health::Serving };
-    (health, time_ms(headers))
-}
-
-/// Returns the time by which the node checks the age of requests. A node that does not send it
-/// uses its own clock, of which the date tells the seconds.
-fn time_ms(response: &HeaderMap) -> Option<u64> {
-    if let Some(time) = response.get(TIME) {
-        return time.to_str().ok()?.parse().ok();
-    }
-
-    let date = httpdate::parse_http_date(response.get(DATE)?.to_str().ok()?).ok()?;
-    date.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_date_tells_the_time_of_a_node_that_sends_no_other() {
-        let mut response = HeaderMap::new();
-        response.insert(DATE, "Thu, 01 Jan 1970 00:00:07 GMT".try_into().unwrap());
-        assert_eq!(time_ms(&response), Some(7_000));
-
-        response.insert(TIME, 1_234.into());
-        assert_eq!(time_ms(&response), Some(1_234));
-    }
+    let time_ms = headers.get(TIME).and_then(|time| time.to_str().ok()?.parse().ok());
+    (health, time_ms)
 }

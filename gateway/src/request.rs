@@ -99,24 +99,9 @@ impl PendingRequest {
         });
     }
 
-    /// Whether the request is a gRPC call.
-    pub(crate) fn is_grpc(&self) -> bool {
-        is_grpc(&self.uri)
-    }
-
     /// Marks the request as a retry of an attempt that a node may have executed, or still may.
     pub(crate) fn mark_repeat(&mut self) {
         self.headers.insert(PROXY_REPEAT, HeaderValue::from_static("true"));
-    }
-
-    /// Whether an earlier attempt may have been executed.
-    pub(crate) fn is_repeat(&self) -> bool {
-        self.headers.contains_key(PROXY_REPEAT)
-    }
-
-    /// Forbids retries, because the node that got the request ignores its id.
-    pub(crate) fn forbid_retry(&mut self) {
-        self.body = PendingBody::Streamed(None);
     }
 
     /// Builds the HTTP request for one attempt. Returns `None` if the body cannot be sent again.

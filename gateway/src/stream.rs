@@ -9,14 +9,16 @@ use std::sync::Arc;
 use api::wire::gateway::node_client::NodeClient;
 use api::wire::gateway::{Answer as Chunk, Request};
 use api::wire::headers::{MANY, PROXY_REQUEST};
-use hyper::Uri;
+use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
 use hyper::header::HeaderValue;
+use hyper::{Response, StatusCode, Uri};
 use parking_lot::Mutex;
 use runtime::budget::MemoryBudget;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
+use tower::BoxError;
 
 use crate::Body;
 use crate::link::Attempt;
@@ -24,6 +26,9 @@ use crate::response::PartialResponse;
 
 /// The most requests that may be queued for the connection.
 const REQUESTS_WAITING: usize = 256;
+
+const NOT_A_PROXY: &str = "the node does not accept the gateway as a proxy: --cert must have \
+    OU=proxy, and its CA must be in the node's https.client_ca";
 
 /// The gateway's end of a shared stream. Dropping it closes the stream, but the requests in flight
 /// still complete.
@@ -48,13 +53,16 @@ struct State {
 
 impl Stream {
     /// Opens a stream on the connection, and spawns the task that reads its responses.
+    ///
+    /// Fails if the node does not accept the gateway as a proxy. Such a node would ignore request
+    /// ids, and apply a retried write twice.
     pub(crate) async fn open(
         connection: SendRequest<Body>,
         budget: MemoryBudget,
     ) -> Result<Self, Status> {
         let send = tower::service_fn(move |request| {
             let mut connection = connection.clone();
-            async move { connection.send_request(request).await }
+            async move { accepted(connection.send_request(request).await?) }
         });
 
         let (outbox, requests) = mpsc::channel(REQUESTS_WAITING);
@@ -86,6 +94,14 @@ impl Stream {
         let _cancel = CancelOnDrop { stream: self, number };
         response.await.unwrap_or(Attempt::Lost)
     }
+}
+
+/// Turns the node's rejection of the stream into an error. tonic would return an empty stream.
+fn accepted(response: Response<Incoming>) -> Result<Response<Incoming>, BoxError> {
+    if response.status() == StatusCode::NOT_FOUND {
+        return Err(Status::permission_denied(NOT_A_PROXY).into());
+    }
+    Ok(response)
 }
 
 /// Tells the node when nobody waits for a request any more.

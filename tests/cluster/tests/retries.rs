@@ -72,15 +72,21 @@ async fn gateway_retries_a_grpc_call_after_a_crash() {
     assert_eq!(upstream.received().len(), 2, "retried once");
 }
 
-/// A retry would execute the call a second time.
+/// Such a node ignores request ids, so a retry would execute a write a second time.
 #[tokio::test(flavor = "multi_thread")]
-async fn gateway_does_not_retry_a_call_at_a_node_that_ignores_its_id() {
+async fn gateway_does_not_use_a_node_that_does_not_accept_it_as_a_proxy() {
     let slot = Slot::take(false).await;
     let folder = tempfile::tempdir().unwrap();
     let (proxy, upstream) = begin_before(folder.path(), &slot, |_| (), false).await;
-    let head = called(&proxy, "Append").await;
-    assert!(head.contains("grpc-status: 4\r\n") && head.contains("rdb-applied: unknown\r\n"));
-    assert_eq!(upstream.received().len(), 1);
+
+    let response = proxy.client(Protocol::Http1).request("POST", DIES, String::new()).await;
+    assert_eq!(response.unwrap().status, 503, "{}", proxy.log());
+    assert_eq!(upstream.received(), [""; 0]);
+    until("the gateway to log the cause", STARTS_MAX, async || {
+        let log = proxy.log();
+        if log.contains("https.client_ca") { Ok(()) } else { Err(log) }
+    })
+    .await;
 }
 
 /// The stream is not retried. Nor may the client get `REFUSED_STREAM`, which means that no server
