@@ -18,7 +18,6 @@ use runtime::budget::MemoryBudget;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
-use tower::BoxError;
 
 use crate::Body;
 use crate::link::Attempt;
@@ -62,7 +61,7 @@ impl Stream {
     ) -> Result<Self, Status> {
         let send = tower::service_fn(move |request| {
             let mut connection = connection.clone();
-            async move { accepted(connection.send_request(request).await?) }
+            async move { accepted(connection.send_request(request).await) }
         });
 
         let (outbox, requests) = mpsc::channel(REQUESTS_WAITING);
@@ -97,9 +96,10 @@ impl Stream {
 }
 
 /// Turns the node's rejection of the stream into an error. tonic would return an empty stream.
-fn accepted(response: Response<Incoming>) -> Result<Response<Incoming>, BoxError> {
+fn accepted(result: hyper::Result<Response<Incoming>>) -> Result<Response<Incoming>, Status> {
+    let response = result.map_err(|error| Status::from_error(error.into()))?;
     if response.status() == StatusCode::NOT_FOUND {
-        return Err(Status::permission_denied(NOT_A_PROXY).into());
+        return Err(Status::permission_denied(NOT_A_PROXY));
     }
     Ok(response)
 }
