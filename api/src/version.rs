@@ -13,6 +13,8 @@
 //!   file, backup and peer message that this build writes. New data stays correct if that release
 //!   runs in between, and does not update it.
 
+use std::cmp::Ordering;
+
 /// The release to which a cluster can go back until its upgrade is finished.
 pub const PREVIOUS_RELEASE: &str = "0.6.0";
 
@@ -29,10 +31,17 @@ pub fn latest() -> u32 {
 
 /// Tells the operator what to do with a node that is too old for a cluster of this version.
 pub fn upgrade_advice(cluster_version: u32) -> String {
-    if cluster_version <= MINIMUM {
-        return format!("upgrade to {PREVIOUS_RELEASE} or later, and keep the data");
-    }
-
     let release = env!("CARGO_PKG_VERSION");
-    format!("upgrade to {release} or later, and keep the data; a finished upgrade cannot be undone")
+    let upgrade_to = |release: &str| format!("upgrade to {release} or later, and keep the data");
+
+    match cluster_version.cmp(&MINIMUM) {
+        Ordering::Less => format!(
+            "{}; to avoid an outage, first put {PREVIOUS_RELEASE} on the nodes that run {release}",
+            upgrade_to(PREVIOUS_RELEASE)
+        ),
+        Ordering::Equal => upgrade_to(PREVIOUS_RELEASE),
+        Ordering::Greater => {
+            format!("{}; a finished upgrade cannot be undone", upgrade_to(release))
+        }
+    }
 }

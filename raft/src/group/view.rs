@@ -150,6 +150,11 @@ impl Cluster {
         id == self.me || self.view().hello_response(id).is_some()
     }
 
+    /// Whether a node responds, but with a release that is too old to take part.
+    pub fn runs_too_old_release(&self, id: NodeId) -> bool {
+        self.view().peers.get(&id).is_some_and(|peer| peer.contact.runs_too_old_release())
+    }
+
     /// The round trip and the clock offset to another node. `None` for this node, and for one
     /// that is unreachable or not measured yet.
     pub fn latency(&self, id: NodeId) -> Option<Latency> {

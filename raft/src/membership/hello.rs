@@ -319,7 +319,8 @@ impl Node {
         if let Some(too_old) = hello.take_if(|hello| hello.level < required) {
             if peer.contact.responded_too_old(too_old) {
                 let name = &peer.name;
-                let advice = version::upgrade_advice(required);
+                let advice =
+                    version::upgrade_advice(cluster.map_or(0, |it| it.topology().cluster_version));
                 tracing::warn!(peer = name, "the release of {name} is too old; {advice}");
             }
             return None;

@@ -31,6 +31,8 @@ struct History {
     response: Option<Arc<HelloResponse>>,
     last_response: Option<Arc<HelloResponse>>,
     is_too_old: bool,
+    /// Whether the most recent hello got a response, even from a release that is too old.
+    is_running: bool,
     responded: BTreeMap<Incarnation, Instant>,
     /// Like `responded`, but only with a release that was not too old.
     took_part: BTreeMap<Incarnation, Instant>,
@@ -53,6 +55,7 @@ impl Contact {
     pub(crate) fn responded(&self, response: Option<&HelloResponse>) {
         let mut history = self.history.lock();
         history.response = response.cloned().map(Arc::new);
+        history.is_running = response.is_some();
         let Some(hello) = response else { return };
         history.last_response = history.response.clone();
         history.is_too_old = false;
@@ -74,6 +77,7 @@ impl Contact {
             history.responded.insert(incarnation, Instant::now());
         }
         history.response = None;
+        history.is_running = true;
         history.last_response = Some(Arc::new(hello));
         !std::mem::replace(&mut history.is_too_old, true)
     }
@@ -81,6 +85,12 @@ impl Contact {
     /// Whether the peer's release was too old at its last response, however long ago that was.
     pub(crate) fn is_too_old(&self) -> bool {
         self.history.lock().is_too_old
+    }
+
+    /// Whether the most recent hello got its response from a release that is too old.
+    pub(crate) fn runs_too_old_release(&self) -> bool {
+        let history = self.history.lock();
+        history.is_running && history.is_too_old
     }
 
     /// Records the timing of a hello that the peer responded to.

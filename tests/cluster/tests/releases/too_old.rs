@@ -7,7 +7,7 @@ use tests::deadline::until;
 use tests::released::{self, V0_1, V0_4, V0_6};
 use tests::replicas::compare;
 use tests::workload::Workload;
-use tests::{Command, NODES, Node, binary, shell};
+use tests::{Cluster, Command, NODES, Node, Options, binary, shell};
 
 use super::{
     PROGRESS_MAX, READY_MAX, SIZE, cluster_of, has_voters, start_with,
@@ -24,7 +24,7 @@ async fn beside_an_old_majority_a_node_serves_nothing_and_can_go_back() {
         start_with(&mut cluster.nodes[..1], &binary::path());
 
         let cause = format!("{}, {} is too old", cluster.node(1).name, cluster.node(2).name);
-        let advice = format!("upgrade to {PREVIOUS_RELEASE} or later");
+        let advice = format!("first put {PREVIOUS_RELEASE} on the nodes that run");
         cluster.node(0).wait_reason(&[&cause, &advice], READY_MAX).await;
         let response = cluster.node(0).client.response_to(&Command::put_key("c", "k", "v")).await;
         assert_eq!((response.status, response.header("rdb-applied")), (503, "no"), "{response:?}");
@@ -60,6 +60,41 @@ async fn a_new_majority_serves_without_an_old_node_that_keeps_running() {
     cluster.shell("rdbctl wait --for 2m").ok();
     load.finish().await.verify(&cluster.clients()).await;
     compare(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_version_does_not_rise_while_a_group_needs_an_old_node() {
+    let old = released::binary(V0_4).await;
+    let options = Options::default().nodes(NODES).groups(5).replicas(3);
+    let mut cluster = Cluster::start_with(options.binary(&old)).await;
+    cluster.wait_idle().await;
+
+    // Two voters of a data group stay old, of which at most one votes in the meta group.
+    let names = |nodes: Vec<&Node>| Vec::from_iter(nodes.iter().map(|node| node.name.clone()));
+    let meta = names(cluster.voters(0).await);
+    let mut staying = Vec::new();
+    for gid in 1..=5 {
+        let mut voters = names(cluster.voters(gid).await);
+        voters.sort_by_key(|name| meta.contains(name));
+        if !meta.contains(&voters[0]) {
+            staying = voters[..2].to_vec();
+        }
+    }
+    assert_eq!(staying.len(), 2, "all groups have the voters {meta:?}");
+
+    cluster.nodes.sort_by_key(|node| staying.contains(&node.name));
+    cluster.nodes[..3].iter().for_each(Node::kill);
+    start_with(&mut cluster.nodes[..3], &binary::path());
+    let upgraded = &cluster.nodes[0];
+    upgraded.wait_reason(&["is too old", "would lose its majority"], 3 * READY_MAX).await;
+
+    // Nodes that have died hold nothing back.
+    cluster.nodes[3..].iter().for_each(Node::kill);
+    until("the minimum version", 3 * READY_MAX, async || {
+        let level = upgraded.status().await?.cluster.map(|overview| overview.level);
+        if level == Some(MINIMUM) { Ok(()) } else { Err(format!("{level:?}")) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
