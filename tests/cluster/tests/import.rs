@@ -50,3 +50,17 @@ async fn any_row_survives_both_formats_and_an_interrupted_export_or_import() {
     let lost = cluster.shell(&format!("{gone} rdbctl import rows.csv --skip 7 --timeout 1s"));
     assert!(lost.code != Some(0) && lost.err.contains("continue with --skip 7"), "{lost:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_gets_all_rows_unless_it_sets_a_limit() {
+    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    cluster.shell("(echo key,value; seq 12000 | sed 's/.*/row&,v/') | rdbctl import -c c").ok();
+
+    for command in ["scan c", "scan c -o json", "list c -o plain", "find c v -o ndjson"] {
+        let rows = |flags| {
+            let printed = cluster.shell(&format!("rdbctl {command} {flags}")).ok();
+            printed.split("row").filter(|rest| rest.starts_with(char::is_numeric)).count()
+        };
+        assert_eq!([rows(""), rows("--limit 7")], [12_000, 7], "{command}");
+    }
+}

@@ -108,5 +108,5 @@ fn long_lists_come_line_by_line() {
     let quiet = ran(&[&args[..], &["-q"]].concat(), b"");
     assert_eq!((quiet.1 == out, &*quiet.2), (true, ""));
     let (_, out, _) = ran(&["range", "c", "-o", "plain", "-e", &servers.endpoints], b"");
-    assert_eq!(out.lines().count(), 1_000);
+    assert_eq!(out.lines().count(), 12_000);
 }

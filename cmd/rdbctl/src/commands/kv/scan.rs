@@ -1,6 +1,7 @@
 //! `rdbctl scan`, `rdbctl list` and `rdbctl find`: list rows page by page.
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal};
 use std::ops::ControlFlow;
 
 use api::limits::{RANGE_ROWS_DEFAULT, RANGE_ROWS_MAX};
@@ -25,7 +26,7 @@ use crate::selection::{PrefixArgs, RangeArgs};
   rdbctl scan users
   rdbctl scan users --prefix a --limit 10
   rdbctl scan users --start alice --end bob -o plain
-  rdbctl scan users --limit 1000000 -o ndjson > users.ndjson
+  rdbctl scan users -o ndjson > users.ndjson
   rdbctl scan jobs --revision 7
   rdbctl scan scores --by value --start 100
 
@@ -108,10 +109,9 @@ pub(crate) struct FindArgs {
 /// The flags for pagination.
 #[derive(Debug, Args)]
 struct PageFlags {
-    /// Maximum number of rows.
-    #[arg(long, value_name = "ROWS", default_value_t = RANGE_ROWS_DEFAULT)]
-    #[arg(value_parser = row_limit)]
-    limit: usize,
+    /// Maximum number of rows [default: all, but 1000 for a table on a terminal].
+    #[arg(long, value_name = "ROWS", value_parser = row_limit)]
+    limit: Option<usize>,
     /// Continue from the cursor that an earlier run printed.
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
@@ -192,7 +192,12 @@ impl PageFlags {
         consistency: ConsistencyFlags,
     ) -> Pager<'a> {
         let unlimited = Pager::unlimited(connection, collection, consistency, connection.format());
-        Pager { limit: self.limit, cursor: self.cursor.as_deref(), ..unlimited }
+
+        // A person sees the note about more rows, but a script would take a part for the whole.
+        let is_for_person = unlimited.format == OutputFormat::Table && io::stdout().is_terminal();
+        let default_limit = if is_for_person { RANGE_ROWS_DEFAULT } else { unlimited.limit };
+        let limit = self.limit.unwrap_or(default_limit);
+        Pager { limit, cursor: self.cursor.as_deref(), ..unlimited }
     }
 }
 
@@ -294,7 +299,7 @@ mod tests {
         for name in ["scan", "range"] {
             let command = Cli::try_parse_from(["rdbctl", name, "c"]).unwrap().command;
             let Command::Kv(KvCommand::Scan(scan)) = command else { panic!("{command:?}") };
-            assert_eq!((scan.by, scan.paging.limit), (SortOrder::Key, 1_000));
+            assert_eq!(scan.by, SortOrder::Key);
         }
     }
 }
