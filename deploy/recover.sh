@@ -59,7 +59,7 @@ main() {
         -e "RDB_BACKUP_RECIPIENTS=$recipients" \
         "${RDB_IMAGE:-rdb:dev}" recover "${@/#//}" --only-file --yes --file="${file##*/}" ||
         status=$?
-    # 22 can mean that damage has made the backup incomplete. That file is still worth keeping.
+    # 22 can mean that the backup is incomplete. That file is still worth keeping.
     [ "$status" = 0 ] || [ "$status" = 22 ] || exit "$status"
     run_as_caller --network none --log-driver none -v "$volume:/tmp:ro" debian:bookworm-slim \
         cat "/tmp/${file##*/}" >"$scratch" || exit $((status > 0 ? status : 1))

@@ -86,7 +86,7 @@ impl From<RecoveryError> for Failure {
 }
 
 /// Writes a backup from the survivors, encrypted to any `recipients`. If `config` is given,
-/// restores it with that node, unless damage has made it incomplete.
+/// restores it with that node, unless the report shows a loss.
 pub(crate) fn run(
     args: &RecoverArgs,
     config: Option<Config>,
@@ -121,10 +121,10 @@ pub(crate) fn run(
     let needs_stdout = args.bootstraps() || (args.is_to_stdout() && !args.dry_run);
     let show = if needs_stdout { output::progress } else { output::data };
     show(report(&salvage, args.output));
-    let is_complete = salvage.losses.is_empty();
+    let is_complete =
+        salvage.losses.is_empty() && salvage.lost.is_empty() && salvage.nameless_rows == 0;
     if args.dry_run {
-        let incomplete =
-            Failure::refused("the survivors are damaged; a backup would be incomplete");
+        let incomplete = Failure::refused("the survivors lack data; a backup would be incomplete");
         return if is_complete { Ok(Exit::Success) } else { Err(incomplete) };
     }
     confirm(args.yes, &salvage.others())?;
@@ -141,7 +141,7 @@ pub(crate) fn run(
     output::progress(format_args!("wrote {file}{encrypted}"));
     if !is_complete {
         return Err(Failure::refused(format!(
-            "the survivors are damaged, so the backup is incomplete and was not restored\n\
+            "the survivors lack data, so the backup is incomplete and was not restored\n\
              hint: to accept the losses in the report, run `rdb restore {file}`"
         )));
     }

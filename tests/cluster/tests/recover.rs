@@ -13,12 +13,17 @@ const SUMS: &str = "find cluster/rdb_replica_* -type f | sort | xargs sha256sum"
 
 /// Runs `rdb recover` on directories of `old`, and restores a new cluster from the file.
 async fn recovered(old: Cluster, directories: &str) -> Cluster {
+    recovered_with_code(old, directories, 0).await
+}
+
+async fn recovered_with_code(old: Cluster, directories: &str, code: i32) -> Cluster {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("saved");
     let before = old.shell(SUMS).ok();
     let recover = format!("rdb recover {directories} --only-file --file {}", file.display());
     old.shell(&recover).fails(2, "must be permanently gone");
-    old.shell(&format!("{recover} --yes")).ok();
+    let recovery = old.shell(&format!("{recover} --yes"));
+    assert_eq!(recovery.code, Some(code), "{recovery:?}");
     assert_eq!(old.shell(SUMS).ok(), before);
     drop(old);
     Cluster::start_with(Options::default().nodes(1).restored(&file, &[])).await
@@ -48,7 +53,7 @@ async fn recovery_uses_the_newest_survivor_and_keeps_the_originals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_shards_are_named_and_start_empty() {
+async fn lost_shards_fail_the_recovery_and_start_empty_after_a_restore() {
     let mut old = Cluster::start_with(Options::default().nodes(3).groups(1).replicas(3)).await;
     fill(&old, 1_000);
     old.shell("rdbctl group add --replicas 1").ok();
@@ -56,10 +61,10 @@ async fn lost_shards_are_named_and_start_empty() {
     let map = old.library().map(None).await.unwrap();
     let survivor = &format!("cluster/{}", old.beside(old.leader(2).await).name);
     old.kill_all();
-    let output = old.shell(&format!("rdb recover {survivor} --dry-run")).ok();
+    let dry_run = old.shell(&format!("rdb recover {survivor} --dry-run"));
     let lost = format!("512 shards are lost and will be empty: {}", map.groups[1].shards);
-    assert!(output.contains(&lost), "{output}");
-    let new = recovered(old, survivor).await;
+    assert!(dry_run.code == Some(22) && dry_run.out.contains(&lost), "{dry_run:?}");
+    let new = recovered_with_code(old, survivor, 22).await;
     let left = new.shell("rdbctl export").ok().lines().count();
     assert!((400..600).contains(&left), "{left}");
     fill(&new, 1_000);
