@@ -23,7 +23,8 @@ async fn any_row_survives_both_formats_and_an_interrupted_export_or_import() {
         let file = cluster.root().join(name);
         let whole = fs::read(&file).unwrap();
         for length in [0, 20, 150, whole.len() / 2, whole.len()] {
-            fs::write(&file, &whole[..length]).unwrap();
+            fs::remove_file(&file).unwrap();
+            fs::write(file.with_added_extension("partial"), &whole[..length]).unwrap();
             cluster.shell(&format!("rdbctl export --file {name} --resume")).ok();
             assert!(fs::read(&file).unwrap() == whole, "{name} from byte {length}");
         }

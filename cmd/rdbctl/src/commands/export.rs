@@ -1,30 +1,33 @@
 //! `rdbctl export`: writes the rows of collections to a file or stdout.
 //!
-//! Collections are written in name order and rows in key order, so the last row of a file shows
-//! where `--resume` continues.
+//! Collections are written in name order and rows in key order, so the last row of a partial file
+//! shows where `--resume` continues.
+
+mod partial;
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufReader, ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use api::limits::RANGE_ROWS_MAX;
 use clap::Args;
+use cli::backup::is_stream;
 use cli::progress::Progress;
 use client::{Client, Error, Keys, Listing};
-use records::{ExportRow, Format, Record};
+use records::{ExportRow, Format, Record, quoted_key};
 use serde_json::json;
 
 use crate::context::Connection;
 use crate::entry::millis;
-use crate::error::{CommandError, failed, read_error};
+use crate::error::{CommandError, failed, read_error, usage};
 use crate::exit::Exit;
 use crate::flags::OutputFormat;
 use crate::output::{self, Output};
-use crate::overwrite;
 use crate::runtime::blocking;
 use crate::signals::interrupt;
+use partial::PartialFile;
 
 /// Export the rows of collections as JSON lines or CSV.
 #[derive(Debug, Args)]
@@ -34,21 +37,25 @@ use crate::signals::interrupt;
   rdbctl export users orders --file rows.csv --resume
 
 A row that changes during the export appears once, with its old or its new value. For a
-point-in-time copy, use `rdbctl backup`. If no collections are given, those that the role may
-not read are skipped with a warning. JSON lines include the remaining TTL of a row; CSV does not.")]
+point-in-time copy, use `rdbctl backup`.")]
 pub(super) struct ExportArgs {
     /// Collections to export [default: all].
     #[arg(value_name = "COLLECTION")]
     collections: Vec<String>,
-    /// Output file. An existing one is replaced only if it is an export [default: stdout].
+    /// Output file, which is FILE.partial until it is complete. An existing one is replaced only
+    /// if it is an export [default: stdout].
     #[arg(short, long)]
     file: Option<PathBuf>,
     /// File format [default: csv if the file name ends in .csv, otherwise jsonl].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Continue an interrupted export after the last complete row of the file.
+    /// Continue an interrupted export after the last complete row of FILE.partial.
     #[arg(long, requires = "file")]
     resume: bool,
+    /// Leave out TTLs and leases, so that an import makes the rows permanent. CSV needs this if a
+    /// row has either.
+    #[arg(long)]
+    drop_ttls: bool,
 }
 
 /// One run of the command.
@@ -60,21 +67,23 @@ struct ExportRun<'j> {
     to: Option<Box<dyn Write + Send>>,
     progress: Progress,
     rows: u64,
-    /// The number of rows whose TTL or lease the format cannot hold.
-    lost_lifetimes: u64,
-    /// The collections that were left out because the role may not read them.
-    forbidden: Vec<String>,
-    /// The collections that could be read only in part.
-    incomplete: Vec<String>,
+}
+
+/// An output that is ready for rows.
+struct Opened {
+    to: Box<dyn Write + Send>,
+    /// `None` for a stream.
+    partial: Option<PartialFile>,
+    /// The last row that an earlier run has written.
+    last: Option<Record>,
 }
 
 pub(super) async fn run(
     connection: &Connection,
     args: &ExportArgs,
 ) -> Result<Output, CommandError> {
-    // `--resume` makes its own, stricter check.
-    if let Some(file) = args.file.as_deref().filter(|_| !args.resume) {
-        overwrite::check(file, "an export", Format::is_export)?;
+    if let Some(file) = &args.file {
+        partial::check_replaceable(file, args.resume)?;
     }
 
     let ending = args.file.as_deref().and_then(Path::extension);
@@ -86,9 +95,6 @@ pub(super) async fn run(
         to: None,
         progress: output::progress(connection.verbosity),
         rows: 0,
-        lost_lifetimes: 0,
-        forbidden: Vec::new(),
-        incomplete: Vec::new(),
     };
 
     let flow = tokio::select! {
@@ -99,31 +105,15 @@ pub(super) async fn run(
         }
         flow = job.run() => flow,
     };
-    let ExportRun { progress, rows, lost_lifetimes, forbidden, incomplete, .. } = job;
+    let ExportRun { progress, rows, .. } = job;
     drop(progress);
-
-    // Missing data is reported even with --quiet.
-    for name in &forbidden {
-        output::note(format!("warning: left out collection {name:?}: the role may not read it"));
-    }
-    if lost_lifetimes > 0 {
-        output::note(format!("warning: CSV omits the TTL or lease of {lost_lifetimes} rows"));
-    }
-
     if flow?.is_break() {
         return Ok(Output::default());
-    }
-    if !incomplete.is_empty() {
-        let message = format!(
-            "exported {rows} rows, but not all of {incomplete:?}: \
-             rows that are not UTF-8 cannot be exported from a collection named . or .."
-        );
-        return Err(failed(&message, "`rdbctl backup` and gRPC's Range read them"));
     }
 
     Ok(match (&args.file, connection.requested_format) {
         (Some(_), Some(OutputFormat::Json | OutputFormat::Ndjson)) => {
-            format!("{}\n", json!({"rows": rows, "left_out": forbidden})).into()
+            format!("{}\n", json!({"rows": rows})).into()
         }
         _ => Output { note: Some(format!("exported {rows} rows")), ..Output::default() },
     })
@@ -136,12 +126,13 @@ impl ExportRun<'_> {
         let path = self.args.file.clone();
         let format = self.format;
         let resume = self.args.resume;
-        let opened = blocking(move || open(path, format, resume)).await;
-        let (to, last) = match opened {
+        let Opened { to, partial, last } = match blocking(move || open(path, format, resume)).await
+        {
             Err(error) => return self.write_failure(&error),
             Ok(opened) => opened,
         };
         self.to = Some(to);
+
         for name in
             names.iter().filter(|name| last.as_ref().is_none_or(|row| row.collection <= **name))
         {
@@ -150,7 +141,11 @@ impl ExportRun<'_> {
                 return Ok(ControlFlow::Break(()));
             }
         }
-        Ok(ControlFlow::Continue(()))
+
+        match blocking(move || partial.map_or(Ok(()), PartialFile::finish)).await {
+            Err(error) => self.write_failure(&error),
+            Ok(()) => Ok(ControlFlow::Continue(())),
+        }
     }
 
     /// Writes the rows of one collection that follow the key `after`.
@@ -164,25 +159,22 @@ impl ExportRun<'_> {
         let keys = if start.is_empty() { Keys::all() } else { Keys::starting_at(start) };
         let mut next = Some(None::<String>);
         while let Some(cursor) = next {
-            let cursor = cursor.as_deref();
             let scan = self.client.kv(name).scan(keys.clone()).page_size(RANGE_ROWS_MAX);
-            let Listing { rows, cursor, .. } = match scan.cursor(cursor).page().await {
-                Ok(page) => page,
-                Err(error) => return self.read_failure(name, cursor.is_none(), error),
-            };
+            let page = scan.cursor(cursor.as_deref()).page().await;
+            let Listing { rows, cursor, .. } =
+                page.map_err(|error| self.read_failure(name, error))?;
 
             let mut text = Vec::new();
             for row in rows.iter().filter(|row| Some(&*row.key) > after) {
                 let exported = ExportRow {
                     key: &row.key,
                     value: &row.value,
-                    ttl_ms: row.ttl.map(millis),
-                    lease: row.lease,
+                    ttl_ms: row.ttl.map(millis).filter(|_| !self.args.drop_ttls),
+                    lease: row.lease.filter(|_| !self.args.drop_ttls),
                 };
+                self.check_lifetime(name, exported)?;
                 self.format.write(&mut text, name, exported);
                 self.rows += 1;
-                let expires = row.ttl.is_some() || row.lease.is_some();
-                self.lost_lifetimes += u64::from(expires && self.format == Format::Csv);
             }
             if let Err(error) = self.write(text).await {
                 return self.write_failure(&error);
@@ -194,6 +186,18 @@ impl ExportRun<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
+    fn check_lifetime(&self, name: &str, row: ExportRow<'_>) -> Result<(), CommandError> {
+        let expires = row.ttl_ms.is_some() || row.lease.is_some();
+        if expires && self.format == Format::Csv {
+            let key = quoted_key(row.key);
+            return Err(usage(
+                format!("CSV cannot hold the TTL or lease of row {key} in collection {name:?}"),
+                "export JSON lines, or pass --drop-ttls",
+            ));
+        }
+        Ok(())
+    }
+
     async fn write(&mut self, text: Vec<u8>) -> io::Result<()> {
         let mut to = self.to.take().expect("the output is open, and no write has failed");
         let written = blocking(move || to.write_all(&text).and_then(|()| to.flush()).map(|()| to));
@@ -201,24 +205,18 @@ impl ExportRun<'_> {
         Ok(())
     }
 
-    /// Handles a failed read: either records it and continues with the next collection, or fails.
-    fn read_failure(
-        &mut self,
-        name: &str,
-        is_first_page: bool,
-        error: Error,
-    ) -> Result<ControlFlow<()>, CommandError> {
-        let may_skip = self.args.collections.is_empty() && is_first_page;
+    fn read_failure(&self, name: &str, error: Error) -> CommandError {
         match &error {
-            Error::Rejected { code, .. } if code == "forbidden" && may_skip => {
-                self.forbidden.push(name.to_owned());
+            Error::Rejected { code, .. } if code == "forbidden" => {
+                let hint = "name the collections that the role may read, or use another role";
+                CommandError { hint: hint.to_owned(), ..read_error(error) }
             }
-            Error::Rejected { code, .. } if code == "not_text" => {
-                self.incomplete.push(name.to_owned())
-            }
-            _ => return Err(resumable(read_error(error), self.args)),
+            Error::Rejected { code, .. } if code == "not_text" => failed(
+                &format!("cannot export rows that are not UTF-8 from a collection named {name:?}"),
+                "`rdbctl backup` and gRPC's Range read them; name the other collections to export",
+            ),
+            _ => resumable(read_error(error), self.args),
         }
-        Ok(ControlFlow::Continue(()))
     }
 
     fn write_failure(&self, error: &io::Error) -> Result<ControlFlow<()>, CommandError> {
@@ -245,26 +243,19 @@ async fn names(client: &Client, requested: &[String]) -> Result<BTreeSet<String>
     Ok(if requested.is_empty() { all } else { requested.iter().cloned().collect() })
 }
 
-/// Opens the output and writes its header. When resuming, also returns the file's last row.
-fn open(
-    path: Option<PathBuf>,
-    format: Format,
-    resume: bool,
-) -> io::Result<(Box<dyn Write + Send>, Option<Record>)> {
-    let (mut to, (length, last)): (Box<dyn Write + Send>, _) = match path {
-        None => (Box::new(output::RawStdout), (0, None)),
-        Some(path) if !resume => (Box::new(File::create(path)?), (0, None)),
+/// Opens the output, and writes its header unless an earlier run has.
+fn open(path: Option<PathBuf>, format: Format, resume: bool) -> io::Result<Opened> {
+    let mut to: Box<dyn Write + Send> = match path.filter(|path| path != Path::new("-")) {
+        None => Box::new(output::RawStdout),
+        Some(path) if is_stream(&path) => Box::new(File::options().write(true).open(path)?),
         Some(path) => {
-            let file = File::options().read(true).append(true).create(true).open(path)?;
-            let end = format.last(BufReader::new(&file))?;
-            file.set_len(end.0)?;
-            (Box::new(file), end)
+            let partial = PartialFile::open(&path)?;
+            let last = partial.prepare(format, resume)?;
+            return Ok(Opened { to: Box::new(partial.writer()?), partial: Some(partial), last });
         }
     };
-    if length == 0 {
-        to.write_all(format.header().as_bytes())?;
-    }
-    Ok((to, last))
+    to.write_all(format.header().as_bytes())?;
+    Ok(Opened { to, partial: None, last: None })
 }
 
 fn resumable(failure: CommandError, args: &ExportArgs) -> CommandError {

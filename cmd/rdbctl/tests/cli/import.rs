@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -165,7 +166,7 @@ fn import_and_export_slow_down_under_the_limits_of_a_role() {
 }
 
 #[test]
-fn a_full_export_goes_on_past_collections_that_it_cannot_read() {
+fn an_export_that_cannot_read_everything_fails_and_keeps_the_previous_file() {
     let readable = [".", "..", "a\tb", "ab", "z"].map(|name| rule(name, &["read"]));
     let rules = [&readable[..], &[rule("inbox", &["write"])]].concat();
     let setup = Setup::with_role(json!({"rules": rules}));
@@ -177,15 +178,34 @@ fn a_full_export_goes_on_past_collections_that_it_cannot_read() {
         let own = rows.inspect(|row| assert_eq!(row["collection"], row["value"]));
         Vec::from_iter(own.map(|row| row["collection"].clone()))
     };
-    let (out, err) = setup.run("export --quiet", "", 0);
-    assert_eq!(exported(&out), [".", "..", "a\tb", "ab", "z"]);
-    assert!(err.contains("left out collection \"inbox\""), "{err}");
-    setup.run("export inbox", "", 7);
+    let file = setup.folder.path().join("all.jsonl");
+    setup.run("export . .. ab z --file all.jsonl", "", 0);
+    let whole = fs::read_to_string(&file).unwrap();
+    assert_eq!(exported(&whole), [".", "..", "ab", "z"]);
+    assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+
+    let (_, err) = setup.run("export --file all.jsonl", "", 7);
+    assert!(err.contains("name the collections"), "{err}");
+    let partial = fs::read_to_string(file.with_added_extension("partial")).unwrap();
+    assert_eq!(exported(&partial), [".", "..", "a\tb", "ab"]);
 
     setup.servers.fake.plant(".", b"binary", b"\xff");
-    let (out, err) = setup.run("export", "", 1);
-    assert_eq!(exported(&out), ["..", "a\tb", "ab", "z"]);
-    assert!(err.contains("not all of [\".\"]"), "{err}");
+    let (_, err) = setup.run("export . --file all.jsonl", "", 1);
+    assert!(err.contains("not UTF-8"), "{err}");
+    assert_eq!(fs::read_to_string(&file).unwrap(), whole);
+}
+
+#[test]
+fn csv_loses_a_ttl_only_on_request() {
+    let setup = Setup::new();
+    setup.run("put c k v --ttl 1h", "", 0);
+    let (_, err) = setup.run("export --format csv", "", 2);
+    assert!(err.contains("--drop-ttls"), "{err}");
+
+    for format in ["csv", "jsonl"] {
+        let (out, _) = setup.run(&format!("export --format {format} --drop-ttls"), "", 0);
+        assert!(out.contains("\"k\"") && !out.contains("ttl_ms"), "{out}");
+    }
 }
 
 /// Sends the signal while the pipes stay open, and returns the exit code and stderr.
