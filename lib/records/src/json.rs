@@ -17,7 +17,7 @@ use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
-use crate::{ExportRow, Sink, at_line, decode, quoted};
+use crate::{ExportRow, Sink, at_line, decode, quoted, quoted_key};
 pub(crate) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
@@ -165,7 +165,9 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
                 fields.add(&name, Box::default());
             } else {
                 let value = object.next_value::<Box<RawValue>>()?;
-                reader.note_field(&name, value.get());
+                reader
+                    .check_field(&name, value.get())
+                    .map_err(|cause| reader.fail(line, &cause))?;
                 fields.add(&name, value.into());
             }
         }
@@ -206,14 +208,23 @@ impl JsonReader<'_, '_> {
                 let unique = api::json::check_unique(json.as_bytes(), str::to_owned);
                 unique.map_err(|error| format!("{error} of the dump's header"))?;
             }
-            let header = &mut self.sink.etcd;
-            header.revision = header.revision.max(fields.etcd_revision());
-            header.has_more |= fields.json("more") == Some("true");
+            if fields.json("more") == Some("true") {
+                return Err("the dump is incomplete, because etcd had more rows; \
+                            take it without --limit"
+                    .to_owned());
+            }
+            self.sink.etcd_revision = self.sink.etcd_revision.max(fields.etcd_revision());
             return Ok(());
         }
 
         if self.is_detected() {
             self.confirm_format(fields.shape(), place)?;
+        }
+
+        if fields.json("key").is_some_and(|json| json.starts_with(['{', '['])) {
+            return Err("the key is an object or a list; write one object for each row, \
+                        as pandas does with orient=\"records\""
+                .to_owned());
         }
 
         let key = fields.text("key")?.ok_or("the object has no field \"key\"")?;
@@ -234,7 +245,19 @@ impl JsonReader<'_, '_> {
         let key = decode(&key, key_encoding, "key")?;
         let value = decode(&value, value_encoding, "value")?;
 
-        let ttl_ms = fields.text("ttl_ms")?.map(|text| {
+        let options = self.sink.options;
+        if fields.has_lease() && !options.keep_leased {
+            if options.skip_leased {
+                return Ok(());
+            }
+            return Err(format!(
+                "the row {} has a lease, without which it would never expire; \
+                 pass --skip-leased or --keep-leased",
+                quoted_key(&key)
+            ));
+        }
+
+        let ttl_ms = fields.text("ttl_ms")?.filter(|_| !options.drop_ttls).map(|text| {
             // Tools that keep numbers as floats write a whole one as `1000.0`.
             let ms = match text.split_once('.') {
                 Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
@@ -266,23 +289,17 @@ impl JsonReader<'_, '_> {
         }
     }
 
-    /// Adds a note if the import drops the information in this field.
-    fn note_field(&mut self, name: &str, json: &str) {
-        let lower = name.to_ascii_lowercase();
-        let note = match (self.format, lower.as_str()) {
-            (_, name) if ROW.contains(&name) => return,
-            (Etcd, "lease") if json != "0" => {
-                "etcd's leases are left out: their rows do not expire"
+    /// Notes or rejects a field whose information the import drops.
+    fn check_field(&mut self, name: &str, json: &str) -> Result<(), String> {
+        match (self.format, name.to_ascii_lowercase().as_str()) {
+            (_, name) if name == "lease" || ROW.contains(&name) => {}
+            (Consul, "flags") if json.trim_matches('"') != "0" => {
+                self.sink.note("Consul's flags are left out");
             }
-            (Jsonl, "lease") => "leases are left out: their rows do not expire",
-            (Etcd, "more") if json == "true" => {
-                "the dump is incomplete, because etcd had more rows: take it without --limit"
-            }
-            (Consul, "flags") if json.trim_matches('"') != "0" => "Consul's flags are left out",
-            (Etcd, name) if ETCD_RESPONSE.contains(&name) || ETCD_ROW.contains(&name) => return,
-            (Consul, name) if name == "flags" || CONSUL_API.contains(&name) => return,
-            _ => &format!("the field {} is left out", quoted(name)),
-        };
-        self.sink.note(note);
+            (Etcd, name) if ETCD_RESPONSE.contains(&name) || ETCD_ROW.contains(&name) => {}
+            (Consul, name) if name == "flags" || CONSUL_API.contains(&name) => {}
+            _ => self.sink.leave_out("field", name)?,
+        }
+        Ok(())
     }
 }

@@ -37,6 +37,9 @@ const ESCAPED_ROW_BYTES_MAX: usize = ROW_BYTES_MAX + 5 * VALUE_BYTES_HARD_MAX;
 /// The maximum number of notes about one input. Further notes are dropped.
 const NOTES_MAX: usize = 12;
 
+/// The names of fields and columns that hold a TTL.
+const TTL_NAMES: [&str; 3] = ["ttl", "ttl_ms", "ttlMs"];
+
 /// One row that was read from an input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
@@ -69,15 +72,6 @@ pub struct ExportRow<'r> {
     pub lease: Option<LeaseId>,
 }
 
-/// What an etcd dump says about itself.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EtcdHeader {
-    /// The revision of the store.
-    pub revision: Option<u64>,
-    /// Whether a limit left out keys.
-    pub has_more: bool,
-}
-
 /// The formats that `export` writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -92,14 +86,12 @@ pub enum Format {
 pub struct Sink<'s> {
     options: &'s Options,
     take: &'s mut dyn FnMut(Record) -> Result<(), String>,
-    /// The first collection that a row named.
-    first_named: Option<String>,
     /// The format of the input, once it is known.
     pub format: Option<InputFormat>,
     /// What the user should know about the input, such as fields that were left out.
     pub notes: Vec<String>,
-    /// The header of an etcd dump, once it is read.
-    pub etcd: EtcdHeader,
+    /// The revision in the header of an etcd dump, once it is read.
+    pub etcd_revision: Option<u64>,
 }
 
 impl<'s> Sink<'s> {
@@ -108,8 +100,7 @@ impl<'s> Sink<'s> {
         options: &'s Options,
         take: &'s mut dyn FnMut(Record) -> Result<(), String>,
     ) -> Self {
-        let etcd = EtcdHeader::default();
-        Self { options, take, first_named: None, format: None, notes: Vec::new(), etcd }
+        Self { options, take, format: None, notes: Vec::new(), etcd_revision: None }
     }
 
     /// Reads the whole input. An error names the line and the cause.
@@ -158,9 +149,6 @@ impl<'s> Sink<'s> {
     ) -> Result<(), String> {
         let Options { collection, into, .. } = self.options;
         let names_collection = !named.is_empty();
-        if into.is_some() && names_collection {
-            self.note_merge(named);
-        }
         let collection = into
             .as_deref()
             .or(names_collection.then_some(named))
@@ -190,10 +178,19 @@ impl<'s> Sink<'s> {
         (self.take)(Record { collection, key, value, ttl_ms, line, names_collection, revisions })
     }
 
-    fn note_merge(&mut self, named: &str) {
-        if self.first_named.get_or_insert_with(|| named.to_owned()) != named {
-            self.note("--into merges several collections; the last row of a key wins");
+    /// Notes a field or column that is not imported. Fails if it seems to hold TTLs.
+    fn leave_out(&mut self, kind: &str, name: &str) -> Result<(), String> {
+        let is_ttl = TTL_NAMES.iter().any(|ttl| ttl.eq_ignore_ascii_case(name));
+        let name = quoted(name);
+        if is_ttl && !self.options.drop_ttls {
+            return Err(format!(
+                "the {kind} {name} is not imported, so its rows would never expire; \
+                 use JSON lines with the field ttl_ms, or pass --drop-ttls"
+            ));
         }
+
+        self.note(&format!("the {kind} {name} is left out"));
+        Ok(())
     }
 
     fn note(&mut self, note: &str) {
@@ -296,7 +293,8 @@ impl Format {
             Ok(())
         };
         let whole = self.header().as_bytes().chain(&last[..]);
-        Sink::new(&Options::default(), take).read(whole).map_err(|_| foreign())?;
+        let options = Options { keep_leased: true, ..Options::default() };
+        Sink::new(&options, take).read(whole).map_err(|_| foreign())?;
         Ok((length, found))
     }
 }

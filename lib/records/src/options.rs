@@ -19,6 +19,15 @@ pub struct Options {
     /// Character set of the input, if it is not UTF-8 and has no byte order mark.
     #[arg(long, value_name = "NAME", value_parser = charset)]
     pub charset: Option<&'static Encoding>,
+    /// Store the rows that have a lease as rows that never expire.
+    #[arg(long)]
+    pub keep_leased: bool,
+    /// Leave out the rows that have a lease, such as locks.
+    #[arg(long, conflicts_with = "keep_leased")]
+    pub skip_leased: bool,
+    /// Store the rows without their TTLs.
+    #[arg(long)]
+    pub drop_ttls: bool,
     /// The flags that only apply to CSV.
     #[command(flatten)]
     pub csv: CsvOptions,

@@ -119,7 +119,7 @@ fn ignored_or_suspicious_input_produces_a_note() {
         ("key,value,age\n", "the column \"age\" is left out"),
         (",key,value\n0,a,1\n", "a column without a name"),
         ("key,value\nkey,value\n", "repeats the header is stored as a row"),
-        (r#"{"key":"a","value":"1","TTL":5}"#, "the field \"TTL\" is left out"),
+        (r#"{"key":"a","value":"1","Age":5}"#, "the field \"Age\" is left out"),
     ] {
         let Outcome { notes, result, .. } = read(file.as_bytes(), "");
         assert!(result.is_ok() && notes.contains(note), "{file}: {result:?}, {notes}");
@@ -371,4 +371,41 @@ fn json_after_a_comment_is_not_read_as_csv() {
 #[test]
 fn a_message_shows_the_bytes_of_a_binary_key() {
     assert_eq!(super::quoted_key(b"k\xff"), r#""k\xff""#);
+}
+
+#[test]
+fn a_leased_row_is_kept_or_skipped_only_on_request() {
+    for file in [
+        r#"{"key":"a","value":"1","lease":"1f"} {"key":"b","value":"2","lease":null}"#,
+        r#"{"header":{"revision":3},"kvs":[
+            {"key":"YQ==","value":"MQ==","lease":7},{"key":"Yg==","value":"Mg==","lease":0}]}"#,
+        r#"[{"Key":"a","Value":"MQ==","Flags":0,"ModifyIndex":7,"LockIndex":1,"Session":"5d"},
+            {"Key":"b","Value":"Mg==","Flags":0,"ModifyIndex":8,"LockIndex":0}]"#,
+    ] {
+        assert_eq!(fails(file, "", "the row \"a\" has a lease"), 0);
+        assert_eq!(rows(file, "--skip-leased"), ["b=2"]);
+        assert_eq!(rows(file, "--keep-leased"), ["a=1", "b=2"]);
+    }
+}
+
+#[test]
+fn a_ttl_is_dropped_only_on_request() {
+    for file in [r#"{"key":"a","value":"1","TTL":5}"#, "key,value,ttl_ms\na,1,5"] {
+        assert_eq!(fails(file, "", "would never expire"), 0);
+        assert_eq!(rows(file, "--drop-ttls"), ["a=1"]);
+    }
+    let row = r#"{"key":"a","value":"1","ttl_ms":5}"#;
+    assert_eq!(read(row.as_bytes(), "--drop-ttls").records[0].ttl_ms, None);
+}
+
+#[test]
+fn a_dump_that_a_limit_has_cut_fails() {
+    fails(r#"{"header":{"revision":3},"kvs":[{"key":"YQ=="}],"more":true}"#, "", "incomplete");
+}
+
+#[test]
+fn a_table_that_was_saved_by_columns_is_no_row() {
+    for file in [r#"{"key":{"0":"a"},"value":{"0":"1"}}"#, r#"{"key":["a"],"value":["1"]}"#] {
+        assert_eq!(fails(file, "", "the key is an object or a list"), 0);
+    }
 }

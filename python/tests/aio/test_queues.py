@@ -48,7 +48,7 @@ async def test_an_imported_claim_does_not_strand_its_job(db, shop, cluster):
     copy = db.collection(f"{shop.name}-2")
     async with shop.queue("mail").take(ttl=LONG):
         rows = cluster.rdbctl("export", shop.name)
-    cluster.rdbctl("import", "--into", copy.name, "--layout=ordered", stdin=rows)
+    cluster.rdbctl("import", "--into", copy.name, "--layout=ordered", "--keep-leased", stdin=rows)
 
     assert await complete_one(copy.queue("mail")) == (b"a", 2)
 

@@ -146,7 +146,9 @@ async fn a_dump_keeps_revisions_and_its_leases_expire(cluster: &Cluster, etcd: &
     })
     .await;
 
-    assert_eq!(cluster.shell("rdbctl import dump.json -c plain").ok(), "imported 101 rows\n");
+    cluster.shell("rdbctl import dump.json -c plain").fails(2, "has a lease");
+    let plain = cluster.shell("rdbctl import dump.json -c plain --skip-leased");
+    assert_eq!(plain.ok(), "imported 51 rows\n");
     import(cluster, "dump.json plain --lease-ttl 1h").fails(6, "is hashed");
     cluster.shell(&format!("{ctl} get '' --from-key --limit 1 -w json >part.json")).ok();
     import(cluster, "part.json other").fails(2, "incomplete");

@@ -5,6 +5,7 @@
 //! For `--from-etcd` or an etcd snapshot, the command runs the bulk load in [`etcd`] instead.
 
 mod etcd;
+mod seen_keys;
 mod source;
 
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ use source::{Source, Summary};
   rdbctl import --from-etcd dump.json --lease-ttl 1h
 
 A file is fully validated before the first write, including against the cluster's value size
-limit. A pipe is imported up to its first invalid line. Rows with the same key are replaced.
+limit. A pipe is imported up to its first invalid line. Existing rows are replaced.
 A JSON row with the field ttl_ms expires that long after it is imported.
 CSV needs a header with the columns key and value; collection and encoding are optional.
 If the input matches two formats, the import fails, and you must choose one with --format.
@@ -64,6 +65,9 @@ pub(super) struct ImportArgs {
     /// Skip this many rows, to resume after the rows that an earlier run reported as stored.
     #[arg(long, value_name = "ROWS", default_value_t = 0)]
     skip: u64,
+    /// Allow a key to occur several times, and store its last row.
+    #[arg(long)]
+    last_wins: bool,
     /// Create the collections with this layout. Fails if one exists with the other layout.
     #[arg(long, value_enum)]
     layout: Option<LayoutFlag>,
@@ -190,7 +194,7 @@ impl ImportRun<'_> {
     }
 
     /// Writes all rows. A batch starts only when the previous one is acknowledged, so the last row
-    /// of a key wins.
+    /// of a key wins under `--last-wins`.
     async fn store(
         &mut self,
         client: &Client,

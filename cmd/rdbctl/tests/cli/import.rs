@@ -93,18 +93,19 @@ fn rule(collection: &str, allow: &[&str]) -> Value {
 #[test]
 fn collection_fails_before_any_write_if_it_applies_to_no_row_and_into_copies() {
     // More than a batch, so that a pipe would have been written by its end.
-    let export = "{\"collection\":\"users\",\"key\":\"alice\",\"value\":\"old\"}\n".repeat(3_000);
+    let row = |n| format!("{}\n", json!({"collection": "users", "key": n, "value": "old"}));
+    let export = String::from_iter((0..3_000).map(row));
     for via in [Via::File, Via::Pipe] {
         let setup = Setup::new();
         let (_, err) = setup.import(via, &export, "--collection copy", 2);
         assert!(err.contains("applies to no row") && err.contains("--into"), "{err}");
         setup.import(via, &export, "--into copy", 0);
-        assert_eq!(setup.value("copy", "alice").as_deref(), Some("old"));
+        assert_eq!(setup.value("copy", "7").as_deref(), Some("old"));
         assert!(!setup.servers.fake.has_collection("users"));
 
         let mixed = format!("{export}{{\"key\":\"bob\",\"value\":\"1\"}}");
         assert_eq!(setup.import(via, &mixed, "--collection rest", 0).0, "imported 3001 rows\n");
-        assert!(setup.value("users", "alice").is_some() && setup.value("rest", "bob").is_some());
+        assert!(setup.value("users", "7").is_some() && setup.value("rest", "bob").is_some());
         setup.import(via, &export, "--collection users", 0);
     }
 }
@@ -129,6 +130,21 @@ fn a_file_fails_before_the_first_write_and_a_pipe_at_the_invalid_line() {
         let fixed = input.replace(&format!("\n{row}\n"), "\nc,3\n");
         assert_eq!(setup.import(Via::Pipe, &fixed, "-c c --skip 2", 0).0, "imported 2 rows\n");
     }
+}
+
+#[test]
+fn a_key_may_occur_twice_only_on_request() {
+    let setup = Setup::new();
+    let input = "collection,key,value\nc,a,1\nd,a,2\nc,a,3\n";
+    for (flags, cause) in [("", "line 4: the key \"a\" is also on line 2"), ("--into c", "line 3")]
+    {
+        let (_, err) = setup.import(Via::File, input, flags, 2);
+        assert!(err.contains(cause) && err.contains("--last-wins"), "{err}");
+        assert!(!setup.servers.fake.has_collection("c"));
+    }
+
+    setup.import(Via::File, input, "--last-wins", 0);
+    assert_eq!(setup.value("c", "a").as_deref(), Some("3"));
 }
 
 #[test]
@@ -158,7 +174,8 @@ fn import_and_export_slow_down_under_the_limits_of_a_role() {
     ] {
         let setup =
             Setup::with_role(json!({"rules": [rule("c", &["read", "write"])], "limits": limits}));
-        let (out, _) = setup.import(Via::Pipe, &format!("key,value\n{rows}"), "-c c", 0);
+        let (out, _) =
+            setup.import(Via::Pipe, &format!("key,value\n{rows}"), "-c c --last-wins", 0);
         assert_eq!(out, "imported 2500 rows\n");
         assert_eq!(setup.value("c", "k0"), Some(format!("2400{value}")));
         assert_eq!(setup.run("export", "", 0).0.lines().count(), 2_400);
@@ -230,7 +247,7 @@ fn a_signal_stops_an_import_whose_input_stalls() {
     let rows =
         format!("collection,key,value\n{}", format!("c,k,{}\n", "v".repeat(1_000)).repeat(300));
     for (flags, signal) in [("", "INT"), ("--dry-run", "TERM"), ("-c other", "TERM")] {
-        let mut child = setup.start(&format!("import {flags}"));
+        let mut child = setup.start(&format!("import --last-wins {flags}"));
         child.stdin.as_mut().unwrap().write_all(rows.as_bytes()).unwrap();
         let (code, err) = stop(child, signal);
         assert!(code == Some(8) && err.contains("interrupted"), "{flags}: {code:?}, {err}");

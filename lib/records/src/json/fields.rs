@@ -90,6 +90,13 @@ impl Fields {
         self.json(name).is_some()
     }
 
+    /// Whether the row is bound to a lease, or is a lock that a session of Consul holds.
+    pub(super) fn has_lease(&self) -> bool {
+        let is_id = |json: &str| !matches!(json.trim_matches('"'), "" | "0" | "null");
+        let session = self.json("session").filter(|_| self.has("lockindex"));
+        self.json("lease").into_iter().chain(session).any(is_id)
+    }
+
     /// The number of fields that have none of these names.
     pub(super) fn count_except(&self, names: &[&str]) -> usize {
         self.count - self.known.iter().filter(|(name, _)| names.contains(name)).count()

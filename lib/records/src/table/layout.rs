@@ -126,7 +126,7 @@ impl Layout {
                 return Err(format!("the header has the column {} twice", quoted(&column.title)));
             }
             if value.is_some() && ![Some(key), value, collection, encoding].contains(&Some(place)) {
-                sink.note(&format!("the column {} is left out", quoted(&column.title)));
+                sink.leave_out("column", &column.title)?;
             }
         }
 

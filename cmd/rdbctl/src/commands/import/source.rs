@@ -11,11 +11,12 @@ use std::thread::{self, JoinHandle};
 
 use backup::etcd::{SIGNATURE_BYTES, has_signature};
 use flate2::read::MultiGzDecoder;
-use records::{EtcdHeader, GZIP, InputFormat, Options, Record, Sink};
+use records::{GZIP, InputFormat, Options, Record, Sink};
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
 use super::ImportArgs;
+use super::seen_keys::SeenKeys;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use crate::input::STDIN;
@@ -43,6 +44,7 @@ pub(super) struct Source {
     head: Head,
     options: Options,
     skip: u64,
+    allows_repeated_keys: bool,
     is_dry_run: bool,
 }
 
@@ -67,7 +69,7 @@ pub(super) struct Summary {
     /// `None` for an empty input.
     pub(super) format: Option<InputFormat>,
     pub(super) notes: Vec<String>,
-    pub(super) etcd: EtcdHeader,
+    pub(super) etcd_revision: Option<u64>,
 }
 
 /// Tracks whether `--collection` has an effect.
@@ -114,6 +116,7 @@ impl Source {
             head,
             options: args.options.clone(),
             skip: args.skip,
+            allows_repeated_keys: args.last_wins,
             is_dry_run: args.dry_run,
         })
     }
@@ -146,7 +149,11 @@ impl Source {
             self.file = copy;
             self.start = Some(0);
         }
-        self.options = Options { format: Some(InputFormat::Etcd), ..Options::default() };
+
+        // The bulk load keeps the leases, and checks the order of the keys.
+        self.options =
+            Options { format: Some(InputFormat::Etcd), keep_leased: true, ..Options::default() };
+        self.allows_repeated_keys = true;
         Ok(self)
     }
 
@@ -172,10 +179,14 @@ impl Source {
         let mut bytes = 0;
         let mut rows = 0_u64;
         let mut check = CollectionCheck::default();
+        let mut seen = SeenKeys::default();
         let mut is_over_limit = false;
 
         let take = &mut |record: Record| {
             check.see(&record, &self.options);
+            if !self.allows_repeated_keys {
+                seen.add(&record)?;
+            }
             rows += 1;
             if rows <= self.skip {
                 return Ok(());
@@ -200,7 +211,7 @@ impl Source {
 
         let mut sink = Sink::new(&self.options, take);
         let result = sink.read(from);
-        let Sink { format, notes, etcd, .. } = sink;
+        let Sink { format, notes, etcd_revision, .. } = sink;
         // Send the last batch even after an error: a pipe is stored up to its invalid row.
         if !batch.is_empty() {
             let _ended = to.blocking_send(batch);
@@ -222,7 +233,7 @@ impl Source {
                 "check that this is the same input as in the earlier run",
             )
         })?;
-        Ok(Summary { name: self.name.clone(), rows, format, notes, etcd })
+        Ok(Summary { name: self.name.clone(), rows, format, notes, etcd_revision })
     }
 
     /// Returns the input's bytes from its start. For a pipe, that works only once.

@@ -63,10 +63,8 @@ impl DumpPages<'_> {
     /// Returns the revision in the dump's header.
     pub(super) fn finish(self) -> Result<u64, CommandError> {
         let summary = self.scan.finish().map_err(|failure| usage(failure.message, HOW))?;
-        let invalid = |what| usage(format!("{}: the dump {what}", self.name), HOW);
-        match summary.etcd {
-            header if header.has_more => Err(invalid("is incomplete, because it has a limit")),
-            header => header.revision.ok_or_else(|| invalid("has no header with a revision")),
-        }
+        let missing =
+            || usage(format!("{}: the dump has no header with a revision", self.name), HOW);
+        summary.etcd_revision.ok_or_else(missing)
     }
 }
