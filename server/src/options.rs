@@ -127,8 +127,9 @@ pub struct Options {
     pub advertised: BTreeMap<String, String>,
     /// Whether only monitoring and the operator are served while auth is disabled.
     pub require_auth: bool,
-    /// Whether the status tells clients that backups are meant to be encrypted.
-    pub encrypts_backups: bool,
+    /// The public keys that backups are encrypted to. Only those who may take a backup learn them,
+    /// because they allow forging one.
+    pub backup_recipients: Vec<String>,
     /// Whether the program was compiled without optimization, which its status reports.
     pub is_unoptimized: bool,
     /// Whether `https.client_only_ca` is set, so that clients are expected to have certificates.
@@ -218,7 +219,7 @@ impl Options {
             allowed_origins: Vec::new(),
             advertised: BTreeMap::new(),
             require_auth: false,
-            encrypts_backups: false,
+            backup_recipients: Vec::new(),
             is_unoptimized: false,
             has_client_only_ca: false,
             admin_code_file: None,

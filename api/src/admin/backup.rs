@@ -89,12 +89,15 @@ pub struct Backup {
     pub extension: Option<Extension>,
     /// Where the frames of each data group can be read.
     pub spools: Vec<Spool>,
+    /// The responding node's `backup.recipients`: the public age keys to encrypt the file to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
 }
 
 impl Backup {
     /// Describes a backup whose frames are in `spools`.
     pub fn new(manifest: Manifest, extension: Option<Extension>, spools: Vec<Spool>) -> Self {
-        Self { manifest, extension, spools }
+        Self { manifest, extension, spools, recipients: Vec::new() }
     }
 }
 

@@ -13,6 +13,10 @@ pub struct Backups {
     pub overdue: bool,
     /// The reachable nodes that have `backup.to`, sorted by name.
     pub nodes: Vec<NodeBackups>,
+    /// Whether replicas differ, so that new backups may have wrong rows, and none is deleted. Only
+    /// `GET /v1/backups` reports it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replicas_differ: bool,
 }
 
 /// One node's schedule, and what the node last saw in its destination.
@@ -69,7 +73,7 @@ impl Backups {
         let named = reports.into_iter().map(|node| (node.name.clone(), node));
         let by_name: BTreeMap<_, _> = named.collect();
         let nodes = by_name.into_values().collect();
-        let mut backups = Self { overdue: false, nodes };
+        let mut backups = Self { nodes, ..Self::default() };
         backups.overdue = backups.destinations().iter().any(|node| node.overdue);
         backups
     }

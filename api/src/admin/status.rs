@@ -180,6 +180,13 @@ pub struct Diagnostics {
     pub expiring_certificates: Vec<ExpiringCertificate>,
 }
 
+impl Diagnostics {
+    /// Whether a replica on the node differs from a voter of its group.
+    pub fn replicas_differ(&self) -> bool {
+        self.comparisons.values().any(|comparison| comparison.difference.is_some())
+    }
+}
+
 /// The earliest expiry in a certificate chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

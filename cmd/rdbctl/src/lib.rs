@@ -39,7 +39,6 @@ mod idempotency;
 mod input;
 mod missing;
 mod output;
-mod overwrite;
 mod refresh;
 mod reports;
 mod row_writer;

@@ -22,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use api::GroupId;
 use api::schedule::{NodeBackups, StoredBackup};
-use api::service::{Check, RequestError};
+use api::service::{Check, RequestError, Topic};
+use api::status::Diagnostics;
 use archive::{
     Destination, ErrorKind, Overview, Policies, Policy, Recipient, Retention, STALL_TIMEOUT,
     StoreOptions, Stored,
@@ -31,7 +32,7 @@ use raft::Node;
 use raft::group::view::Cluster;
 
 use self::periods::{Periods, millis};
-use crate::Control;
+use crate::{Control, reports};
 
 /// The delay after the first failure. It doubles, up to one period.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(10);
@@ -240,6 +241,12 @@ impl Scheduler {
         to: &dyn Destination,
         newest: &Stored,
     ) -> Result<(), archive::Error> {
+        // The new backups may have the wrong replica's rows, so the old ones are needed.
+        if replicas_differ(node).await {
+            tracing::warn!("keeping all expired backups, because replicas differ");
+            return Ok(());
+        }
+
         if let Some(retention) = self.policies(node, cluster, to).await?.retention() {
             let kept = retention.apply(to, newest).await?;
             self.status.send_modify(|status| status.kept = kept);
@@ -318,6 +325,13 @@ async fn wait_until_serving(node: &Node) -> Arc<Cluster> {
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether this node, or any that it reaches, has found replicas that differ.
+async fn replicas_differ(node: &Node) -> bool {
+    let peers = reports::collect(node, Topic::Status).await;
+    let parsed = peers.iter().filter_map(|peer| serde_json::from_slice(peer.body.as_ref()?).ok());
+    parsed.chain([node.diagnostics()]).any(|found: Diagnostics| found.replicas_differ())
 }
 
 /// Returns the time that a backup would be dated with.

@@ -43,7 +43,7 @@ pub use error::{Error, ErrorKind};
 pub use identities::{Identities, Input};
 pub use listing::{Damaged, Listing, Overview, Unrecorded, list, overview};
 pub use location::Location;
-pub use policy::{Policies, Policy, find_encryption};
+pub use policy::{Policies, Policy};
 pub use record::{Record, Stored};
 pub use retention::Retention;
 pub use s3::credentials::Credentials;

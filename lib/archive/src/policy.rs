@@ -10,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::destination::{join_key, read_small, step};
-use crate::record::ENCRYPTED_SUFFIX;
 use crate::store::put;
-use crate::{Destination, Error, ErrorKind, Recipient, Retention, Stored, overview};
+use crate::{Destination, Error, ErrorKind, Recipient, Retention};
 
 const FILE_PREFIX: &str = ".policy-";
 
@@ -134,32 +133,6 @@ impl Policies {
         }
         conflicts
     }
-}
-
-/// Returns a file that shows that a cluster's nodes encrypt their backups in a destination.
-pub async fn find_encryption(
-    at: &dyn Destination,
-    cluster: ClusterId,
-) -> Result<Option<String>, Error> {
-    let folder = cluster.to_string();
-    let files = step("list", at, &folder, at.list(&folder)).await?.files;
-
-    let mut has_policy = false;
-    for file in files.iter().filter(|file| file.name.starts_with(FILE_PREFIX)) {
-        let key = join_key(&folder, &file.name);
-        let Ok(policy) = read(at, &key).await else { continue };
-        if !policy.recipients.is_empty() {
-            return Ok(Some(key));
-        }
-        has_policy = true;
-    }
-    if has_policy || !files.iter().any(|file| file.name.ends_with(ENCRYPTED_SUFFIX)) {
-        return Ok(None);
-    }
-
-    // Nodes of release 0.4.0 store no policy.
-    let newest = overview(at, cluster, u64::MAX).await?.newest;
-    Ok(newest.filter(Stored::is_encrypted).map(|newest| newest.key))
 }
 
 fn file_name(node: &str) -> String {

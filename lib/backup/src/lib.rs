@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 
 pub use download::{Download, DownloadError, FRAMES_WAIT_MAX};
 pub use first_version::{began_with_restore, bump_warning, bumped_version, first_version};
-pub use reader::{Reader, Verified, has_signature, verify};
+pub use reader::{Reader, Verified, verify};
 pub use shard_check::ShardCheck;
 pub use shard_times::ShardTimes;
 pub use writer::Writer;

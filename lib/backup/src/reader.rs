@@ -190,12 +190,6 @@ impl<R: BufRead> Stream<R> {
     }
 }
 
-/// Whether a file that starts with these bytes is a backup.
-pub fn has_signature(start: &[u8]) -> bool {
-    let mut magic = [0; MAGIC.len()];
-    GzDecoder::new(start).read_exact(&mut magic).is_ok() && magic == *MAGIC
-}
-
 /// Explains a file, or the content of a gzip file, that starts with these bytes instead.
 fn identify(start: &[u8]) -> Error {
     if bbolt::has_signature(start) {

@@ -60,13 +60,15 @@ pub(crate) async fn release(request: Request<'_>) -> Result<Reply, HttpError> {
 
 async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, HttpError> {
     let call = request.guard.authorize(request.call()?, Need::KnownAdmin)?;
-    let service = Arc::clone(&request.state().service);
+    let state = Arc::clone(request.state());
     let timeout = call.timeout;
     let read = async move {
+        let service = &state.service;
         let read = match action {
-            BackupAction::Cut => {
-                service.start_backup(call).await.map(|backup| Reply::json(&backup))
-            }
+            BackupAction::Cut => service.start_backup(call).await.map(|mut backup| {
+                backup.recipients.clone_from(&state.options.backup_recipients);
+                Reply::json(&backup)
+            }),
             BackupAction::Read(id, spool, offset) => {
                 let frames = service.read_backup(id, spool, offset).await;
                 frames.map(|frames| Reply::new("application/octet-stream", frames))

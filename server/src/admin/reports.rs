@@ -9,6 +9,7 @@ use std::sync::Arc;
 use api::health::{self, ClusterProblem, EndpointResponse, Notice, Report};
 use api::schedule::Backups;
 use api::service::{PeerReport, Reporter, Topic};
+use api::status::Diagnostics;
 use serde::Serialize;
 
 use super::stats;
@@ -85,7 +86,10 @@ pub(crate) async fn stats(request: Request<'_>) -> Result<Reply, HttpError> {
 pub(crate) async fn backups(request: Request<'_>) -> Result<Reply, HttpError> {
     combine(request, Topic::Status, |state, peers| {
         let statuses = Statuses::new(state, peers).statuses;
-        Backups::of(statuses.into_iter().filter_map(|status| status.diagnostics.backups))
+        let nodes = Vec::from_iter(statuses.into_iter().map(|status| status.diagnostics));
+        let mut backups = Backups::of(nodes.iter().filter_map(|node| node.backups.clone()));
+        backups.replicas_differ = nodes.iter().any(Diagnostics::replicas_differ);
+        backups
     })
     .await
 }

@@ -32,7 +32,7 @@ impl FullStatus {
         let mut diagnostics = state.service.diagnostics();
         diagnostics.release = Some(env!("CARGO_PKG_VERSION").to_owned());
         diagnostics.unoptimized = state.options.is_unoptimized;
-        diagnostics.encrypts_backups = state.options.encrypts_backups;
+        diagnostics.encrypts_backups = !state.options.backup_recipients.is_empty();
         diagnostics.config_edits = state.config_edits.borrow().clone();
         diagnostics.etcd_ports = state.etcd_ports.lock().clone();
         diagnostics.expiring_certificates = state.expiries.expiring(clock::now_ms());

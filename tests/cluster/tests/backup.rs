@@ -176,7 +176,7 @@ async fn a_restore_warns_if_it_cannot_print_its_token() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&cluster, 1);
     let admin = cluster.operator().enable_auth(true, None).await.unwrap().token;
-    cluster.shell(&format!("RDBCTL_TOKEN={admin} rdbctl backup file")).ok();
+    cluster.shell(&format!("RDBCTL_TOKEN={admin} rdbctl backup ./file")).ok();
     cluster.kill_all();
 
     let restored = cluster.shell(&format!("{RESTORE} --node-data-dir new >/dev/full"));
@@ -194,7 +194,7 @@ async fn begin_restore(cluster: &mut Cluster) -> (Child, String) {
     // Random values do not compress, so the backup has many parts.
     let rows = "head -c 30000000 /dev/urandom | base64 -w 4000 | nl -w1 -s,";
     cluster.shell(&format!("(echo key,value; {rows}) | rdbctl import -c big")).ok();
-    let sum = cluster.shell("rdbctl backup file >&2 && rdbctl export | sha256sum").ok();
+    let sum = cluster.shell("rdbctl backup ./file >&2 && rdbctl export | sha256sum").ok();
     cluster.kill_all();
     cluster.nodes.iter().for_each(tests::Node::wipe);
 
@@ -256,5 +256,5 @@ async fn unread_backups_block_no_write_and_end_with_their_node() {
     cluster.node(0).start_ready(WAIT_MAX).await;
     let gone = library.frames(cuts[0].manifest.id, cuts[0].spools[0], 0).await.unwrap_err();
     assert!(gone.to_string().contains("the spool is gone"), "{gone}");
-    assert!(cluster.shell("rdbctl backup third").ok().contains("200 rows"));
+    assert!(cluster.shell("rdbctl backup ./third").ok().contains("200 rows"));
 }

@@ -114,6 +114,42 @@ async fn two_replicas_that_differ_keep_their_data_until_the_third_returns() {
     assert!(kept_folders(sound).is_empty());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_backup_is_deleted_or_replaced_while_replicas_differ() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options::default().nodes(3).groups(1).may_diverge();
+    let options =
+        options.set("backup.to", folder.path().to_str().unwrap()).set("backup.every", "5s");
+    let options = options.set("backup.keep_last", "1").set("backup.keep_daily", "0");
+    let cluster = Cluster::start_with(options).await;
+    cluster.shell("rdbctl put rows first v && rdbctl backup good.backup").ok();
+    let wait_for_kept = async |what, is_wanted: fn(usize) -> bool| {
+        until(what, WAIT_MAX, async || {
+            let backups = cluster.library().backups().await.map_err(|error| error.to_string())?;
+            let is_done = backups.nodes.iter().any(|node| is_wanted(node.kept));
+            is_done.then_some(()).ok_or(format!("{backups:?}"))
+        })
+        .await;
+    };
+
+    let [sound, down, odd] = [0, 1, 2].map(|index| cluster.node(index));
+    apply_differently(&cluster, odd, "rows").await;
+    down.terminate();
+    odd.start();
+    wait_for_health(sound, "the replicas of group 1 differ").await;
+
+    wait_for_kept("backups beyond the retention", |kept| kept >= 4).await;
+    let status = cluster.shell("rdbctl backups status");
+    assert!(status.code == Some(10) && status.out.contains("replicas differ"), "{status:?}");
+    cluster.shell("rdbctl backup new.backup").fails(6, "replicas differ");
+    cluster.shell("rdbctl backup good.backup --force").fails(2, "choose a new file");
+    cluster.shell("rdbctl backup new.backup --force").ok();
+
+    down.start();
+    wait_until_equal(&cluster).await;
+    wait_for_kept("the retention", |kept| kept == 1).await;
+}
+
 /// Makes two nodes go on without writes that the third has acknowledged. Returns the third, which
 /// is down, the one that has lost the writes, and the one that never had them.
 async fn lose_writes(cluster: &Cluster) -> [&Node; 3] {

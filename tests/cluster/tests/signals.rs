@@ -123,9 +123,9 @@ async fn a_stalled_backup_keeps_its_slot_and_a_killed_one_gives_it_up() {
     let [first, _second] =
         [(); 2].map(|()| Stalled::stdout(&mut command(&cluster, "rdbctl backup -")));
     wait("the spools", || spools(&cluster) >= 4);
-    cluster.shell("rdbctl backup third --timeout 7s").fails(5, "2 other backups are running");
+    cluster.shell("rdbctl backup ./third --timeout 7s").fails(5, "2 other backups are running");
     first.end(SIGKILL);
-    cluster.shell("rdbctl backup third --timeout 40s").ok();
+    cluster.shell("rdbctl backup ./third --timeout 40s").ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +136,7 @@ async fn an_interrupted_backup_leaves_no_draft_and_the_next_removes_a_killed_one
     assert_eq!(unopened.end(SIGTERM), Some(1));
     cluster.node(0).pause();
     // With --verbose, it blocks on stderr before its first request.
-    for (line, code) in [("rdbctl backup file", 1), ("rdbctl backup file --verbose", 130)] {
+    for (line, code) in [("rdbctl backup ./file", 1), ("rdbctl backup ./file --verbose", 130)] {
         let start = if code == 1 { Stalled::stdout } else { Stalled::both };
         let backup = start(command(&cluster, line).args(["--timeout", "1m"]));
         wait("the draft", || has_file(cluster.root(), ".partial"));
@@ -147,7 +147,7 @@ async fn an_interrupted_backup_leaves_no_draft_and_the_next_removes_a_killed_one
     let [old, recent] = ["0", "1"].map(|id| cluster.root().join(format!(".rdb-{id:0>16}.partial")));
     File::create(&old).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     File::create(&recent).unwrap();
-    cluster.shell("rdbctl backup file --timeout 40s").ok();
+    cluster.shell("rdbctl backup ./file --timeout 40s").ok();
     assert_eq!((old.exists(), recent.exists()), (false, true));
 }
 
@@ -217,7 +217,7 @@ async fn a_node_serves_while_its_log_is_not_read_and_then_counts_the_dropped_lin
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_and_a_stop_log_no_error() {
     let old = filled(Options::default().nodes(1)).await;
-    old.shell("rdbctl backup file").ok();
+    old.shell("rdbctl backup ./file").ok();
     let options = Options::default().nodes(3).restored(&old.root().join("file"), &[]);
     let mut new = Cluster::start_with(options).await;
     assert_eq!(new.end_dev(SIGTERM), Some(0));

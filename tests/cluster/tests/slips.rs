@@ -32,7 +32,7 @@ async fn wait_for_status(cluster: &Cluster, words: &str, is_expected: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_verb_after_backup_never_becomes_a_file() {
+async fn a_bare_word_after_backup_never_becomes_a_file() {
     let cluster = one_node().await;
     for verb in ["status", "list ."] {
         let [singular, plural] =
@@ -40,23 +40,23 @@ async fn a_verb_after_backup_never_becomes_a_file() {
         assert_eq!((singular.code, singular.out), (plural.code, plural.out));
     }
     cluster.shell("rdbctl backup restore").fails(2, "write ./restore");
-    cluster.shell("rdbctl backup Status").fails(2, "no backup was taken");
+    cluster.shell("rdbctl backup now").fails(2, "no backup was taken");
     cluster.shell("rdbctl backup stauts").fails(2, "no backup was taken");
-    cluster.shell("! ls -d status list restore Status 2>/dev/null | grep .").ok();
+    cluster.shell("! ls -d status list restore now 2>/dev/null | grep .").ok();
 
     cluster.shell("rdbctl backup ./status && rdbctl backups verify ./status").ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_replaces_only_a_file_of_its_own_kind() {
+async fn a_backup_replaces_a_file_only_by_force_and_an_export_only_an_export() {
     let cluster = one_node().await;
-    cluster.shell("rdbctl put users alice 1 && echo text >notes && gzip -k notes").ok();
-    for command in ["backup kept.backup", "export -f kept.csv", "export -f kept.jsonl"] {
+    cluster.shell("rdbctl put users alice 1 && echo text >notes").ok();
+    for command in ["backup kept.backup --force", "export -f kept.csv", "export -f kept.jsonl"] {
         cluster.shell(&format!("rdbctl {command} && rdbctl {command}")).ok();
     }
 
-    for file in ["notes", "notes.gz", "kept.jsonl"] {
-        cluster.shell(&format!("rdbctl backup {file}")).fails(2, "is not a backup");
+    for file in ["./notes", "kept.backup"] {
+        cluster.shell(&format!("rdbctl backup {file}")).fails(2, "--force");
     }
     for file in ["notes", "kept.backup"] {
         cluster.shell(&format!("rdbctl export -f {file}")).fails(2, "is not an export");
@@ -65,7 +65,7 @@ async fn a_command_replaces_only_a_file_of_its_own_kind() {
         cluster.shell("cat notes && rdbctl -q backup verify kept.backup >&2").ok(),
         "text\n"
     );
-    cluster.shell("touch empty && rdbctl backup empty").ok();
+    cluster.shell("touch empty && rdbctl backup ./empty").ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]

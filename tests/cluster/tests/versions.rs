@@ -78,7 +78,7 @@ async fn mem_put_many_clients_reliable() {
     let put =
         async |n: usize| drop(client.ok(&Command::put_key("c", "k", "v").id(n.to_string())).await);
     stream::iter(0..MANY).for_each_concurrent(64, put).await;
-    let saved: serde_json::Value = cluster.shell("rdbctl backup file -o json").json();
+    let saved: serde_json::Value = cluster.shell("rdbctl backup ./file -o json").json();
     assert_eq!(saved["backup"]["requests"], MANY);
     let (file, mut bytes) = (fs::File::open(cluster.root().join("file")).unwrap(), Vec::new());
     flate2::read::GzDecoder::new(file).read_to_end(&mut bytes).unwrap();

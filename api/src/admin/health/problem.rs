@@ -82,6 +82,13 @@ pub fn problems(report: &Report) -> Vec<ClusterProblem> {
 /// Returns the destinations that are overdue, and the attempts that failed.
 pub fn backup_problems(backups: &Backups) -> Vec<ClusterProblem> {
     let mut problems = Vec::new();
+    if backups.replicas_differ {
+        problems.push(ClusterProblem::new(
+            "replicas differ, so new backups may have wrong rows, and none is deleted".to_owned(),
+            "`rdbctl status` names the replicas, and says what to do",
+        ));
+    }
+
     for node in backups.destinations().into_iter().filter(|node| node.overdue) {
         let newest = match &node.last {
             Some(last) => format!("the newest is from {}", time_text(last.taken_ms)),

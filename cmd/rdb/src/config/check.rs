@@ -71,7 +71,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         drain_notice,
         allowed_origins,
         require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
-        encrypts_backups: !backup::recipients(check).is_empty(),
+        backup_recipients: backup::recipients(check).iter().map(ToString::to_string).collect(),
         is_unoptimized: cli::optimization::IS_OFF,
         has_client_only_ca: peer.tls.client_only_ca.is_some(),
         advertised,

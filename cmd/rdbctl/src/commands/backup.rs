@@ -1,9 +1,9 @@
 //! `rdbctl backup`: downloads a consistent backup into a file or S3.
 
 mod destination;
-mod encryption;
 mod reserve;
 mod s3;
+mod safety;
 
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use archive::{Encryptor, Location, Recipient, S3Options};
 use backup::{Download, DownloadError, Summary, Writer};
 use bytes::Bytes;
 use clap::Args;
-use cli::backup::S3Args;
+use cli::backup::{S3Args, is_stream};
 use client::Client;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
@@ -29,8 +29,8 @@ use crate::exit::Exit;
 use crate::output::{self, Output};
 use crate::runtime::block_on;
 use crate::signals::interrupt;
-use encryption::{Encryption, EncryptionArgs};
 use reserve::GuardedFile;
+use safety::{Choices, SafetyArgs};
 
 /// How long to wait for a cut to be released, and after a signal for the id of the cut to release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,15 +45,15 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
   rdbctl backup verify night.backup
 
 A backup contains every row and the access control data, so encrypt it or keep it private.
-`rdb restore` bootstraps a cluster from it. For a file named like a command, write ./NAME.")]
+`rdb restore` bootstraps a cluster from it. For a name without a dot, write ./NAME.")]
 #[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub(super) struct BackupArgs {
     /// Output file, a directory for a file named after the current time, `s3://BUCKET/PREFIX`, or
-    /// `-` for stdout. An existing file is replaced only if it is a backup.
+    /// `-` for stdout.
     #[arg(value_name = "FILE", required = true)]
     to: Option<PathBuf>,
     #[command(flatten)]
-    encryption: EncryptionArgs,
+    safety: SafetyArgs,
     #[command(flatten)]
     s3: S3Args,
     /// The subcommand to run instead of taking a backup.
@@ -67,31 +67,38 @@ pub(super) fn run(context: Context, args: BackupArgs) -> Result<Output, CommandE
     }
 
     let to = args.to.unwrap_or_default();
-    destination::reject_verb(&to)?;
-    let encryption = args.encryption.resolve()?;
+    destination::reject_bare_word(&to)?;
+    let choices = args.safety.resolve()?;
     let location = Location::from_path(&to)?;
     let connection = context.connect()?;
     block_on(async {
-        let saved = match location {
-            Location::Path(_) => Box::pin(take(&connection, &to, &encryption)).await?,
+        match location {
+            Location::Path(_) => Box::pin(take(&connection, &to, &choices)).await,
             Location::S3 { .. } => {
                 let options = args.s3.apply_to(S3Options::default())?;
-                Box::pin(s3::take(&connection, &location, &options, &encryption)).await?
+                Box::pin(s3::take(&connection, &location, &options, &choices)).await
             }
-        };
-        encryption.warn_if_nodes_encrypt(&connection.client).await;
-        Ok(saved)
+        }
     })
 }
 
 async fn take(
     connection: &Connection,
     to: &Path,
-    encryption: &Encryption,
+    choices: &Choices,
 ) -> Result<Output, CommandError> {
+    let check_replaceable = |file: &Path, replicas_differ| match (choices.force, replicas_differ) {
+        (true, false) => Ok(()),
+        (true, true) => destination::check_absent(file, "replicas differ, so choose a new file"),
+        (false, _) => {
+            destination::check_absent(file, "choose a new file or a directory, or pass --force")
+        }
+    };
+    if !is_stream(to) {
+        check_replaceable(to, false)?;
+    }
+
     let format = connection.format();
-    let extension = if encryption.recipients.is_empty() { "backup" } else { "backup.age" };
-    let final_path = |taken_ms| destination::final_path(to, taken_ms, extension);
     let (stream, draft) = interruptible(destination::open(to)).await?;
     let stream = if draft.is_some() {
         let guarding = Box::pin(GuardedFile::beside_nodes(stream, &connection.client));
@@ -101,17 +108,19 @@ async fn take(
     };
 
     let save = async |cut: Backup| {
-        if draft.is_some() {
-            encryption.check_file(&final_path(cut.manifest.taken_ms), cut.manifest.cluster).await?;
-        }
-        fetch(connection, cut, stream, to, encryption.recipients.clone()).await
+        let approval = choices.approve(&connection.client, &cut).await?;
+        let summary = fetch(connection, cut, stream, to, approval.recipients.clone()).await?;
+        Ok((summary, approval))
     };
-    let summary = with_cut(&connection.client, save).await?;
+    let (summary, approval) = with_cut(&connection.client, save).await?;
     let Some(draft) = draft else {
         let note = shown(&summary, to.display(), format).trim_end().to_owned();
         return Ok(Output { note: Some(note), ..Output::default() });
     };
-    let file = final_path(summary.taken_ms);
+
+    let extension = if approval.recipients.is_empty() { "backup" } else { "backup.age" };
+    let file = destination::final_path(to, summary.taken_ms, extension);
+    check_replaceable(&file, approval.replicas_differ)?;
     interruptible(destination::keep(draft, &file)).await?;
     Ok(Output::raw_if_plain(shown(&summary, file.display(), format), format))
 }

@@ -47,7 +47,7 @@ async fn collections_are_restored_under_other_names_while_shards_move() {
     let client = cluster.library();
     fill(&client, Layout::Hashed).await;
     fill(&client, Layout::Ordered).await;
-    cluster.shell("rdbctl backup saved").ok();
+    cluster.shell("rdbctl backup ./saved").ok();
     let has_moved = Cell::new(false);
     let move_all_shards = async {
         cluster.shell_beside("rdbctl group add && rdbctl group remove 1").await.ok();
@@ -102,7 +102,7 @@ async fn a_dropped_store_comes_back(cluster: &Cluster) {
     let rows = contents(&client, "etcd").await;
     let row = store.get("a").await.unwrap();
     let saved = store.put("lock", "held").lease(lease.id()).await.unwrap().version;
-    cluster.shell("rdbctl backup saved").ok();
+    cluster.shell("rdbctl backup ./saved").ok();
     let lost = store.put("a", "lost").await.unwrap().version;
     client.drop_collection("etcd").await.unwrap();
 

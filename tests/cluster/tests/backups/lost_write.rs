@@ -90,13 +90,13 @@ async fn a_backup_fails_at_a_stale_row_and_succeeds_after_the_repair() {
     let leader = lose_a_write(&cluster).await;
 
     // On a slow machine, the node may restart before it has told the client why.
-    let failed = cluster.shell("rdbctl backup saved");
+    let failed = cluster.shell("rdbctl backup ./saved");
     assert!(failed.err.contains("backup failed"), "{failed:?}");
     assert!(!cluster.root().join("saved").exists());
 
     wait_repaired(leader).await;
     assert!(leader.log().contains(MISMATCH), "{}", leader.log());
-    cluster.rdbctl_eventually("backup saved").await;
+    cluster.rdbctl_eventually("backup ./saved").await;
     assert_current(&cluster, "saved").await;
 }
 
@@ -122,7 +122,7 @@ async fn an_etcd_snapshot_fails_at_a_stale_row_and_succeeds_after_the_repair() {
 async fn an_older_backup_with_a_stale_row_fails_to_verify_but_yields_its_other_collections() {
     let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
     cluster.shell(&format!("rdbctl put stale account '{NEW}' && rdbctl put intact key 1")).ok();
-    cluster.shell("rdbctl backup saved").ok();
+    cluster.shell("rdbctl backup ./saved").ok();
 
     let path = cluster.root().join("saved");
     let mut bytes = Vec::new();

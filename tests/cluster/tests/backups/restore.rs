@@ -137,7 +137,7 @@ async fn a_wrong_key_or_a_damaged_encrypted_backup_is_rejected_before_anything_i
     }
 
     let secret = cluster.shell("grep AGE-SECRET-KEY key.txt").ok();
-    let mistaken = cluster.shell(&format!("rdbctl backup never --recipient {secret}"));
+    let mistaken = cluster.shell(&format!("rdbctl backup ./never --recipient {secret}"));
     assert!(!mistaken.err.contains(secret.trim()), "{mistaken:?}");
     assert_eq!(mistaken.code, Some(2));
     assert!(!cluster.root().join("never").exists());
@@ -164,7 +164,7 @@ async fn manual_backups_and_recoveries_encrypt_to_the_configured_recipients() {
     let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
     let recipient = generate_key(&cluster.root().join("key.txt"));
     let variable = format!("RDB_BACKUP_RECIPIENTS={recipient}");
-    cluster.shell(&format!("rdbctl put users alice 1 && {variable} rdbctl backup manual")).ok();
+    cluster.shell(&format!("rdbctl put users alice 1 && {variable} rdbctl backup ./manual")).ok();
 
     cluster.kill_all();
     fs::rename(&cluster.node(0).data, cluster.root().join("survivor")).unwrap();
@@ -183,9 +183,9 @@ async fn manual_backups_and_recoveries_encrypt_to_the_configured_recipients() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_node_that_restores_another_backup_fails_and_loads_nothing() {
     let mut cluster = Cluster::start_with(Options::default().nodes(3).replicas(3)).await;
-    cluster.shell("rdbctl put users alice first && rdbctl backup first").ok();
+    cluster.shell("rdbctl put users alice first && rdbctl backup ./first").ok();
     let rows = cluster.shell("rdbctl export").ok();
-    cluster.shell("rdbctl put users bob second && rdbctl backup second").ok();
+    cluster.shell("rdbctl put users bob second && rdbctl backup ./second").ok();
     cluster.kill_all();
     cluster.nodes.iter().for_each(Node::wipe);
     cluster.node(2).start();

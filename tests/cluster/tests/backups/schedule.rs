@@ -50,12 +50,6 @@ async fn a_lost_directory_is_reported_and_backups_resume_without_the_first_node(
     let cluster = Cluster::start_with(options).await;
     cluster.shell("rdbctl put users alice 1").ok();
     wait_for(&cluster, "a backup of the first row", |node| has_rows(node, 1)).await;
-    cluster.shell(&format!("mkdir {0}/manual && ln -s {0}/manual link", to.display())).ok();
-    for folder in [to.clone(), to.join(&cluster.cluster_id), cluster.root().join("link")] {
-        let plain = cluster.shell(&format!("rdbctl backup {}/plain", folder.display()));
-        assert!(plain.code == Some(2) && plain.err.contains("--recipient"), "{plain:?}");
-        assert!(!folder.join("plain").exists());
-    }
     cluster.shell(&format!("rdbctl backup {} --unencrypted", to.display())).ok();
 
     fs::rename(&to, &unmounted).unwrap();
@@ -82,17 +76,22 @@ async fn a_lost_directory_is_reported_and_backups_resume_without_the_first_node(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plain_backup_warns_of_recipients_that_the_nodes_have_never_used() {
-    let recipient = KeyPair::generate().recipient.to_string();
+async fn a_manual_backup_is_encrypted_to_the_recipients_of_the_nodes() {
+    let keys = KeyPair::generate();
+    let recipient = keys.recipient.to_string();
     let options = Options::default().nodes(1).set("backup.recipients", &recipient);
     let cluster = Cluster::start_with(options).await;
+    fs::write(cluster.root().join("key.txt"), keys.identity).unwrap();
 
-    for (arguments, warns) in [("plain", true), ("- >piped", true), ("meant --unencrypted", false)]
-    {
-        let backup = cluster.shell(&format!("rdbctl backup {arguments}"));
-        assert_eq!(backup.code, Some(0), "{backup:?}");
-        assert_eq!(backup.err.contains("--recipient"), warns, "{backup:?}");
+    cluster.shell("rdbctl backup ./file && rdbctl backup - >piped").ok();
+    for file in ["file", "piped"] {
+        cluster.shell(&format!("rdbctl backup verify {file}")).fails(1, "encrypted");
+        cluster.shell(&format!("rdbctl backup verify {file} --identity key.txt")).ok();
     }
+    cluster.shell("rdbctl backup ./plain --unencrypted && rdbctl backup verify plain").ok();
+
+    let status = cluster.node(0).client.page("/v1/status").await.unwrap().text();
+    assert!(!status.contains(&recipient), "the key would let a monitor forge backups");
 }
 
 #[tokio::test(flavor = "multi_thread")]

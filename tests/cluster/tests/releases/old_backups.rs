@@ -25,7 +25,7 @@ async fn a_backup_of_0_2_restores_and_0_2_rejects_one_of_format_2() {
     let new = Cluster::start_with(Options::default().nodes(1).restored(&file, &[])).await;
     assert_eq!(new.shell("rdbctl export").ok(), rows);
     Written::to(&new).await;
-    new.shell("rdbctl backup newer").ok();
+    new.shell("rdbctl backup ./newer").ok();
     let restore = format!("{} dev --data-dir older --restore newer", release.display());
     new.shell(&restore).fails(22, "format 2");
 }

@@ -121,7 +121,7 @@ async fn one_new_node_raises_the_version_at_which_0_6_waits_for_a_dead_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_says_that_the_other_nodes_are_too_old() {
     let mut cluster = cluster_of(V0_4, 3).await;
-    cluster.shell("rdbctl backup file").ok();
+    cluster.shell("rdbctl backup ./file").ok();
     cluster.kill_all();
     cluster.nodes.iter().for_each(Node::wipe);
     cluster.nodes[1..].iter().for_each(Node::start);

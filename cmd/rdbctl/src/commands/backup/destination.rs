@@ -9,12 +9,10 @@ use std::time::Duration;
 use api::auth::audit::time_text;
 use archive::Draft;
 use cli::backup::is_stream;
-use strsim::osa_distance;
 
 use super::write_error;
 use crate::error::{CommandError, usage};
 use crate::input::STDIN;
-use crate::overwrite;
 use crate::runtime::blocking;
 use crate::signals;
 
@@ -22,24 +20,11 @@ use crate::signals;
 /// have expired.
 const STALE_AFTER: Duration = Duration::from_secs(3_600);
 
-/// Words that are meant as a command rather than as the name of a file.
-const VERBS: &[&str] = &[
-    "add", "check", "create", "del", "delete", "describe", "disable", "download", "enable",
-    "export", "get", "help", "import", "info", "inspect", "list", "load", "ls", "prune", "recover",
-    "remove", "restore", "rm", "run", "save", "schedule", "show", "start", "state", "stats",
-    "status", "stop", "take", "test", "validate", "verify",
-];
-
-/// The verbs that also count with one typo.
-const COMMON_VERBS: [&str; 3] = ["restore", "status", "verify"];
-
-/// Fails for a bare verb, whose file would be an unnoticed copy of all data.
-pub(super) fn reject_verb(to: &Path) -> Result<(), CommandError> {
+/// Fails for a bare word such as `now` or `stauts`, whose file would be an unnoticed copy of all
+/// data.
+pub(super) fn reject_bare_word(to: &Path) -> Result<(), CommandError> {
     let word = to.to_string_lossy();
-    let is_verb = VERBS.iter().any(|verb| verb.eq_ignore_ascii_case(&word));
-    let is_typo_of = |verb: &str| word.len() <= verb.len() && osa_distance(verb, &word) == 1;
-    let is_typo = COMMON_VERBS.into_iter().any(is_typo_of);
-    if !is_verb && !is_typo {
+    if word.contains(['.', '/']) || is_stream(to) || to.is_dir() {
         return Ok(());
     }
     Err(usage(
@@ -49,6 +34,17 @@ pub(super) fn reject_verb(to: &Path) -> Result<(), CommandError> {
              verify` and `rdb restore FILE`; for a file of that name, write ./{word}"
         ),
     ))
+}
+
+/// Fails if `path` is a file with contents, which may be the only good backup.
+pub(super) fn check_absent(path: &Path, hint: &str) -> Result<(), CommandError> {
+    if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
+        return Err(usage(
+            format!("{} already exists, and was not replaced", path.display()),
+            hint,
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the file to write to, and its draft unless the destination is a stream.
@@ -67,14 +63,8 @@ pub(super) async fn open(to: &Path) -> Result<(File, Option<Draft>), CommandErro
         let stream = blocking(move || File::options().write(true).open(path)).await;
         return Ok((stream.map_err(io_error(to))?, None));
     }
-    overwrite::check(to, "a backup", is_backup)?;
     let draft = create_draft(to).map_err(io_error(to))?;
     Ok((draft.file().try_clone().map_err(io_error(to))?, Some(draft)))
-}
-
-/// Whether a file starts like a backup. An encrypted one shows only that it is encrypted.
-fn is_backup(start: &[u8]) -> bool {
-    start.starts_with(b"age-encryption.org/") || backup::has_signature(start)
 }
 
 fn create_draft(to: &Path) -> io::Result<Draft> {

@@ -7,7 +7,7 @@ use archive::{Location, NewBackup, S3Options, StoreOptions};
 use backup::Download;
 use cli::size::approximate;
 
-use super::{Encryption, interruptible, shown, with_cut};
+use super::{Choices, interruptible, shown, with_cut};
 use crate::context::Connection;
 use crate::error::CommandError;
 use crate::output::{self, Output};
@@ -16,15 +16,15 @@ pub(super) async fn take(
     connection: &Connection,
     to: &Location,
     s3: &S3Options,
-    encryption: &Encryption,
+    choices: &Choices,
 ) -> Result<Output, CommandError> {
-    s3.check_upload(&encryption.recipients)?;
     let destination = to.connect(s3)?;
-    let options = StoreOptions { recipients: encryption.recipients.clone(), scheduled: false };
     // The upload outlives an interrupted copy, so that it can be aborted before the process exits.
     let mut upload = None;
     let copied = with_cut(&connection.client, async |cut: Backup| {
-        encryption.check_destination(&*destination, cut.manifest.cluster).await?;
+        let recipients = choices.approve(&connection.client, &cut).await?.recipients;
+        s3.check_upload(&recipients)?;
+        let options = StoreOptions { recipients, scheduled: false };
         let begun = NewBackup::begin(Arc::clone(&destination), &cut, &options).await?;
         copy(connection, &cut, upload.insert(begun)).await
     })

@@ -27,14 +27,17 @@ const NO_SCHEDULE: &str =
   rdbctl backups status -o json
 
 The exit code is 10 if a destination has had no backup for two periods, if backups no longer fit, if
-nodes disagree on retention or encryption, or if no reachable node takes backups.")]
+nodes disagree on retention or encryption, if replicas differ, or if no reachable node takes
+backups.")]
 pub(crate) struct StatusArgs;
 
 pub(super) async fn run(connection: &Connection) -> Result<Output, CommandError> {
     let backups = connection.client.backups().await.map_err(read_error)?;
     let needs_operator = |node: &NodeBackups| node.lacks_space || !node.conflicts.is_empty();
-    let is_unhealthy =
-        backups.overdue || backups.is_empty() || backups.nodes.iter().any(needs_operator);
+    let is_unhealthy = backups.overdue
+        || backups.is_empty()
+        || backups.replicas_differ
+        || backups.nodes.iter().any(needs_operator);
     Ok(Output {
         text: render(&backups, connection.format()),
         note: backups.is_empty().then(|| NO_SCHEDULE.to_owned()),

@@ -89,9 +89,10 @@ async fn a_plain_backup_is_kept_out_of_a_bucket_whose_nodes_encrypt() {
     wait_for(&cluster, "a scheduled backup", |node| node.last.is_some()).await;
 
     let bucket = format!("{url} --s3-endpoint={endpoint} --s3-credentials={credentials}");
-    cluster.shell(&format!("rdbctl backup {bucket}")).fails(2, "--recipient");
+    let encrypted = cluster.shell(&format!("rdbctl backup {bucket} -o plain")).ok();
+    assert!(encrypted.ends_with(".age\n"), "{encrypted}");
     cluster.shell(&format!("rdbctl backup {bucket} --unencrypted")).ok();
 
     let listed = cluster.shell(&format!("rdbctl backups list {bucket} -o plain")).ok();
-    assert_eq!(listed.matches("\tmanual\t").count(), 1, "{listed}");
+    assert_eq!(listed.matches("\tmanual\t").count(), 2, "{listed}");
 }
