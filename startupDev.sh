@@ -39,7 +39,7 @@ have changed are restarted one at a time, so that the cluster stays available.
     --at TIME           use the newest backup at or before TIME, such as 2027-01-05T10:00:00Z
     --cluster ID        use this cluster's backups, if SOURCE has those of several
     --identity FILE     decrypt the backup with this age key
-    --keep-tokens       keep the backup's tokens valid
+    --drop-tokens       make the backup's tokens invalid [default: --keep-tokens]
     --bump-revision N   continue the revisions N above the larger of 2^40 and the saved one
     --into COLLECTION   the collection for an etcd snapshot's keys [default: etcd]
   --help                print this help
@@ -83,7 +83,7 @@ main() {
             set_restore_option "$1" "$2"
             shift
             ;;
-        --keep-tokens) set_restore_option "$1" ;;
+        --keep-tokens | --drop-tokens) set_restore_option "$1" ;;
         --help | -h)
             usage
             return

@@ -23,7 +23,7 @@ set_restore_option() {
         restore_identity+=$(cat "$(absolute "$2")" 2>/dev/null)$'\n' ||
             fail "cannot read the file after --identity" "pass the file that age-keygen wrote"
         ;;
-    --keep-tokens) restore_flags+=("$1") ;;
+    --keep-tokens | --drop-tokens) restore_flags+=("$1") ;;
     --bump-revision)
         # `rdb restore` would reject it only after the other nodes have started.
         if [[ ! $2 =~ ^[0-9]{1,16}$ ]] || [ "$2" -gt $((1 << 52)) ]; then
@@ -48,7 +48,7 @@ check_restore() {
     readonly restoring=$RDB_HOME/rdb/restoring
     resumed_backup=''
     [[ -n $restore_source || -z $restore_identity${restore_choice[*]:-}${restore_flags[*]:-} ]] ||
-        fail "--at, --cluster, --identity, --keep-tokens, --bump-revision and --into need --restore" \
+        fail "--at, --cluster, --identity, the token flags, --bump-revision and --into need --restore" \
             "./startupDev.sh --help"
     if [ -f "$restoring" ] && cluster_exists; then
         { IFS= read -r arguments && IFS= read -r resumed_backup; } <"$restoring"

@@ -69,7 +69,7 @@ FEATURES = {
         "at": "2027-01-05T10:00:00Z",
         "ignoreClusters": ["my-successor"],
         "identitySecret": "my-identity",
-        "keepTokens": True,
+        "keepTokens": False,
         "bumpRevision": 1000000000,
     },
     "s3": {"endpoint": "https://my-s3.test", "credentialsSecret": "my-keys", "caSecret": "my-root"},
@@ -181,6 +181,11 @@ class Values(unittest.TestCase):
 
     def test_tag_of_digits_stays_as_it_is(self):
         self.assertIn('"rdb:20270105"', render_file("image: {tag: 20270105}"))
+
+    def test_tokens_are_dropped_only_on_request(self):
+        for value, drops in [("", False), ("keepTokens: null", False), ("keepTokens: false", True)]:
+            manifests = render_file(f"restore: {{from: /backups, {value}}}")
+            self.assertEqual("--drop-tokens" in manifests, drops, value)
 
     def test_bump_is_passed_in_digits_and_only_if_set(self):
         self.assertNotIn("--bump-revision", render_file("restore: {from: /backups}"))

@@ -216,9 +216,8 @@ struct RestoreArgs {
     /// The collection for the keys of an etcd snapshot [default: etcd].
     #[arg(long, value_name = "COLLECTION", value_parser = parse_collection)]
     into: Option<String>,
-    /// Keep the backup's tokens valid, including those revoked after the backup was taken.
-    #[arg(long)]
-    keep_tokens: bool,
+    #[command(flatten)]
+    tokens: restore::TokenFlags,
     #[command(flatten)]
     bump: BumpFlag,
     /// Succeed without reading SOURCE if the cluster exists, or if another node bootstraps it. The
@@ -356,7 +355,7 @@ fn run_node(config: Config) -> Exit {
 fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
     let RestoreArgs { backup, source, if_needed, ignore_cluster, .. } = args;
     let options = restore::Options {
-        keeps_tokens: args.keep_tokens,
+        drops_tokens: args.tokens.drop_tokens,
         creates_admin: !if_needed,
         bump: args.bump.bump_revision,
         into: args.into,

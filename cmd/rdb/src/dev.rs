@@ -44,13 +44,14 @@ use crate::dev::plan::Plan;
 use crate::dev::roster::Roster;
 use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
+use crate::restore::TokenFlags;
 use crate::{output, runtime};
 
 /// The arguments of `rdb dev`. Omitted cluster options keep their values from the previous run in
 /// the same directory.
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("backup")
-    .args(["at", "cluster", "identity", "bump_revision"])
+    .args(["at", "cluster", "identity", "bump_revision", "keep_tokens", "drop_tokens"])
     .multiple(true)
     .requires("restore"))]
 pub struct DevArgs {
@@ -89,9 +90,9 @@ pub struct DevArgs {
     /// Which backup to restore, and how to read it.
     #[command(flatten)]
     pub source: SourceArgs,
-    /// Keep the backup's tokens valid.
-    #[arg(long, requires = "restore")]
-    pub keep_tokens: bool,
+    /// What becomes of the backup's tokens.
+    #[command(flatten)]
+    pub tokens: TokenFlags,
     /// Where the restored revisions continue.
     #[command(flatten)]
     pub bump: BumpFlag,

@@ -42,9 +42,8 @@ pub(crate) struct RecoverArgs {
     /// Confirm that the other nodes are permanently gone, instead of being prompted.
     #[arg(long)]
     yes: bool,
-    /// Keep the old cluster's tokens valid.
-    #[arg(long)]
-    keep_tokens: bool,
+    #[command(flatten)]
+    tokens: restore::TokenFlags,
     #[command(flatten)]
     bump: cli::backup::BumpFlag,
     /// Output format of the report.
@@ -100,8 +99,11 @@ pub(crate) fn run(
             data.display()
         )));
     }
-    if args.bump.bump_revision.is_some() && !args.dry_run && !args.bootstraps() {
-        return Err(Failure::usage("a file has no bump; pass --bump-revision to `rdb restore`"));
+    let has_restore_flags = args.bump.bump_revision.is_some() || args.tokens.drop_tokens;
+    if has_restore_flags && !args.dry_run && !args.bootstraps() {
+        return Err(Failure::usage(
+            "this run only writes a file; pass --bump-revision and --drop-tokens to `rdb restore`",
+        ));
     }
     if !args.dry_run && args.is_to_stdout() && io::stdout().is_terminal() {
         return Err(Failure::usage("stdout is a terminal; write to a file or a pipe"));
@@ -151,7 +153,7 @@ pub(crate) fn run(
         SourceOptions { identities: identities.unwrap_or_default(), ..Default::default() };
     let source = Source::resolve(&Location::Path(args.file.clone()), options)?;
     let options = restore::Options {
-        keeps_tokens: args.keep_tokens,
+        drops_tokens: args.tokens.drop_tokens,
         creates_admin: true,
         bump: args.bump.bump_revision,
         into: None,

@@ -13,6 +13,7 @@ use api::auth::{ADMIN, Token, TokenHash};
 use api::moves::{MovedRow, Part};
 use api::wire::etcd::DEFAULT_STORE;
 use archive::{ErrorKind, S3Options, Source};
+use clap::Args;
 use cli::backup::{LONG_REVISIONS, SourceArgs};
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};
@@ -45,14 +46,26 @@ pub(crate) struct Restore {
 /// How the new cluster differs from its backup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
-    /// Whether the backup's tokens stay valid.
-    pub(crate) keeps_tokens: bool,
+    /// Whether the backup's tokens become invalid.
+    pub(crate) drops_tokens: bool,
     /// Whether an administrator token is created and printed, if the backup has auth.
     pub(crate) creates_admin: bool,
     /// The value of `--bump-revision`.
     pub(crate) bump: Option<u64>,
     /// The collection for an etcd snapshot, if it is not the default.
     pub(crate) into: Option<String>,
+}
+
+/// The flags that choose what a restore does with tokens.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct TokenFlags {
+    /// Keep the backup's tokens valid, including those that were revoked later. This is the
+    /// default.
+    #[arg(long)]
+    keep_tokens: bool,
+    /// Make the backup's tokens invalid.
+    #[arg(long, conflicts_with = "keep_tokens")]
+    pub(crate) drop_tokens: bool,
 }
 
 /// Finds the backup that `source` and `args` select, and prints its choice within a destination.
@@ -131,7 +144,8 @@ impl Restore {
             .switch
             .filter(|_| options.creates_admin)
             .map(|_| Token::secret(rand::random()));
-        manifest.tokens.retain(|_| options.keeps_tokens);
+        let saved_tokens = manifest.tokens.len();
+        manifest.tokens.retain(|_| !options.drops_tokens);
         manifest.tokens.extend(secret.as_deref().map(admin_token));
 
         let (sender, parts) = mpsc::channel(1);
@@ -141,6 +155,10 @@ impl Restore {
 
         let cluster = api::service::Monitor::status(control).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
+        if manifest.switch.is_some() {
+            let verb = if options.drops_tokens { "dropped" } else { "kept" };
+            output::progress(format_args!("{verb} the backup's {saved_tokens} tokens"));
+        }
         if let Some(secret) = secret {
             output::progress("auth is enabled; this administrator token is shown only once:");
             // The restore is complete and cannot be repeated, so this does not fail the command.

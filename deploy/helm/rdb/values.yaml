@@ -96,7 +96,7 @@ restore:
   # A Secret with the private age key in key.txt. You can delete it after the restore.
   identitySecret: ""
   # Keeps the backup's tokens valid, including those that were revoked after it was taken.
-  keepTokens: false
+  keepTokens: true
   # Continues the revisions this far above the larger of 2^40 and the saved revision, such as
   # 1000000000. Without it they get 16 digits, which Lua clients of etcd's API round.
   bumpRevision: null

@@ -142,7 +142,7 @@ async fn a_damaged_backup_is_rejected_before_anything_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
+async fn auth_stays_enabled_and_tokens_stay_valid_unless_dropped() {
     let old = Cluster::start_with(Options::default().nodes(1)).await;
     fill(&old, 1);
     let admin = old.operator().enable_auth(true, None).await.unwrap().token;
@@ -153,7 +153,7 @@ async fn auth_stays_enabled_and_tokens_are_void_unless_kept() {
     let file = folder.path().join("backup");
     old.shell(&format!("RDBCTL_TOKEN={admin} rdbctl backup {}", file.display())).ok();
     drop(old);
-    for (flags, kept) in [(&[][..], 401), (&["--keep-tokens"], 200)] {
+    for (flags, kept) in [(&[][..], 200), (&["--keep-tokens"], 200), (&["--drop-tokens"], 401)] {
         let new = Cluster::start_with(Options::default().nodes(1).restored(&file, flags)).await;
         let output = new.dev_output();
         let printed = output.lines().find(|line| line.starts_with("rdb_") && !line.contains(' '));
@@ -181,6 +181,7 @@ async fn a_restore_warns_if_it_cannot_print_its_token() {
 
     let restored = cluster.shell(&format!("{RESTORE} --node-data-dir new >/dev/full"));
     assert!(restored.err.contains("cannot print the token"), "{restored:?}");
+    assert!(restored.err.contains("kept the backup's 1 tokens"), "{restored:?}");
     restored.ok();
 }
 

@@ -255,7 +255,7 @@ mod tests {
             fresh: false,
             restore: None,
             source: cli::backup::SourceArgs::default(),
-            keep_tokens: false,
+            tokens: crate::restore::TokenFlags::default(),
             bump: cli::backup::BumpFlag::default(),
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),

@@ -50,8 +50,8 @@ spec:
             {{- range .Values.restore.ignoreClusters }}
             - --ignore-cluster={{ . }}
             {{- end }}
-            {{- if .Values.restore.keepTokens }}
-            - --keep-tokens
+            {{- if eq (toString .Values.restore.keepTokens) "false" }}
+            - --drop-tokens
             {{- end }}
             {{- if not (kindIs "invalid" .Values.restore.bumpRevision) }}
             {{- /* Helm reads numbers as floats, and would print 1e+09. */}}

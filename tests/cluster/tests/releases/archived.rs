@@ -145,7 +145,7 @@ async fn restores_whole(release: &'static str) {
         (file, expected)
     };
 
-    let options = Options::default().nodes(1).restored(&file, &["--keep-tokens"]);
+    let options = Options::default().nodes(1).restored(&file, &[]);
     assert_content(&Cluster::start_with(options).await, &expected).await;
 }
 
