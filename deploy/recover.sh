@@ -18,7 +18,6 @@ Usage: deploy/recover.sh FILE NODE...
 
 Writes the backup FILE from the stopped nodes that survived the loss of a majority, and reports how
 recent it is. Their data is not modified. See docs/operations/containers.md.
-Pass --bump-revision to the `./startupDev.sh --restore` that follows.
 
 Example:
   deploy/recover.sh ~/recovered.backup rdb_replica_3 rdb_replica_4
@@ -67,7 +66,6 @@ main() {
     say "To replace the cluster with it:"
     say "  ./stopDev.sh --move-data && ./startupDev.sh --restore $(printf %q "$file")"
     [ -z "$recipients" ] || say "The file is encrypted, so add --identity with your private key."
-    say "If Lua clients such as APISIX use etcd's API, add --bump-revision 1000000000."
     return "$status"
 }
 

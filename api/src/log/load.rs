@@ -21,8 +21,8 @@ const VERSIONS_PER_MS: u64 = 1 << 10;
 const CLOCK_MIN_MS: u64 = 1 << 40;
 const CLOCK_MAX_MS: u64 = 1 << 42;
 
-/// The version at which a cluster continues if it is restored at `time_ms`. A load up to it leaves
-/// every shard where a restore would have put it.
+/// The version at which a backup with long versions continues if it is restored at `time_ms`. A
+/// load may go up to it, so that it can restore a collection of any backup.
 pub fn version_floor(time_ms: u64) -> u64 {
     VERSIONS_PER_MS * time_ms.clamp(CLOCK_MIN_MS, CLOCK_MAX_MS)
 }

@@ -14,7 +14,7 @@ use api::moves::{MovedRow, Part};
 use api::wire::etcd::DEFAULT_STORE;
 use archive::{ErrorKind, S3Options, Source};
 use clap::Args;
-use cli::backup::{LONG_REVISIONS, SourceArgs};
+use cli::backup::SourceArgs;
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};
 use tokio::sync::{mpsc, oneshot};
@@ -99,9 +99,6 @@ pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Resul
         Contents::Backup { .. } => {}
     }
     contents.warnings().iter().for_each(output::warning);
-    if options.bump.is_none() && contents.has_etcd_store(&config.node.etcd_stores) {
-        output::progress(LONG_REVISIONS);
-    }
 
     output::progress(format_args!("restoring {contents}"));
     config.node.restoring = Some(contents.id());

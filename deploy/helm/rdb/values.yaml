@@ -98,7 +98,7 @@ restore:
   # Keeps the backup's tokens valid, including those that were revoked after it was taken.
   keepTokens: true
   # Continues the revisions this far above the larger of 2^40 and the saved revision, such as
-  # 1000000000. Without it they get 16 digits, which Lua clients of etcd's API round.
+  # 1000000000. Without it, the clock decides.
   bumpRevision: null
 
 # For the recovery from a lost majority.

@@ -49,8 +49,6 @@ enum Check {
 pub struct Verified {
     /// Its contents.
     pub summary: Summary,
-    /// The names of its collections.
-    pub collections: Vec<String>,
     checksum: u128,
 }
 
@@ -67,11 +65,7 @@ impl Verified {
             progress(reader.rows());
         }
 
-        Ok(Self {
-            summary: reader.tally.finish()?,
-            collections: reader.manifest.collections.into_iter().map(|saved| saved.name).collect(),
-            checksum: reader.stream.checksum.digest128(),
-        })
+        Ok(Self { summary: reader.tally.finish()?, checksum: reader.stream.checksum.digest128() })
     }
 
     /// Reads the same backup again. That costs less, because it only checks for changes.

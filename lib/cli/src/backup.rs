@@ -83,11 +83,6 @@ pub struct BumpFlag {
     pub bump_revision: Option<u64>,
 }
 
-/// The note for a restore of an etcd store without `--bump-revision`.
-pub const LONG_REVISIONS: &str = "note: the etcd store's revisions will have 16 digits for good. \
-    Lua clients such as APISIX round those, and then miss changes. If you have any, restore with \
-    --bump-revision instead";
-
 /// Parses the value of `--cluster`.
 pub fn parse_cluster(text: &str) -> Result<ClusterId, &'static str> {
     text.parse().map_err(|_| "expected a whole cluster id, as `rdbctl backups list` prints it")

@@ -106,7 +106,7 @@ async fn a_backup_under_load_and_moves_is_one_cut_and_fits_any_cluster() {
     let again = client.ok(&retried).await;
     assert_eq!((again.is_replay(), again.version()), (true, Some(version)));
     let next = client.ok(&Command::append("once", "k", "y")).await;
-    assert!(next.version().unwrap() > 1 << 50 && next.triple().value == "xy", "{next:?}");
+    assert!(next.version().unwrap() > 1 << 40 && next.triple().value == "xy", "{next:?}");
     new.shell("rdbctl group remove 1").ok();
     assert_eq!(chains(&new), links);
     replicas::compare(&new).await;

@@ -6,7 +6,6 @@ use std::fs::File;
 use api::auth::audit::time_text;
 use api::backup::{BackupId, Extension, Manifest};
 use api::moves::Part;
-use api::wire::etcd::DEFAULT_STORE;
 use archive::{Input, Source};
 use backup::etcd::{Conversion, SnapshotError};
 use backup::{Reader, Summary, Verified};
@@ -67,12 +66,6 @@ impl Contents {
     pub(super) fn warnings(&self) -> Vec<String> {
         let Self::Snapshot { source, conversion } = self else { return Vec::new() };
         conversion.snapshot.warnings(&source.to_string())
-    }
-
-    /// Whether etcd's clients use any of the collections, given those in `etcd.listen`.
-    pub(super) fn has_etcd_store(&self, stores: &[String]) -> bool {
-        let Self::Backup { verified, .. } = self else { return true };
-        verified.collections.iter().any(|name| name == DEFAULT_STORE || stores.contains(name))
     }
 
     /// Starts the second pass.

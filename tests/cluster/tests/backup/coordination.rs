@@ -121,7 +121,7 @@ impl Written {
         ok(new, "DELETE", &lease, "").await;
         assert_eq!(get(new, "/v1/kv/jobs?prefix=long/").await.json()["rows"], json!([]));
         let token = lock(new, "next").await;
-        assert!(token > self.token.max(1 << 50) && token < 1 << 53, "{token}");
+        assert!(token > self.token.max(1 << 40) && token < 10_u64.pow(14), "{token}");
         new.shell("rdb inspect cluster/rdb_replica_0 verify").ok();
         token
     }

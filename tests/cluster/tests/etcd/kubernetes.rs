@@ -250,7 +250,7 @@ async fn kube_apiserver_stays_up_while_its_cluster_is_replaced_from_a_snapshot()
     let path = format!("{MAPS}/saved?timeout=10s");
     let meanwhile = api.send(Method::GET, &path, None).await.unwrap();
     assert!(meanwhile.status().is_server_error(), "{meanwhile:?}");
-    restore(&cluster, "night.db --bump-revision 1000000000").await;
+    restore(&cluster, "night.db").await;
 
     // Its cache has the lost object until it has listed the store again.
     until("a cache without the lost object", START_MAX, async || {

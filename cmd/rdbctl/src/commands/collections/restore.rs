@@ -12,9 +12,8 @@ use std::time::{Duration, SystemTime};
 
 use api::collection::{self, Settings};
 use api::limits::ETCD_REQUEST_BYTES_MAX;
-use api::wire::etcd::DEFAULT_STORE;
 use clap::Args;
-use cli::backup::{BumpFlag, LONG_REVISIONS, SourceArgs};
+use cli::backup::{BumpFlag, SourceArgs};
 use cli::progress::Progress;
 use client::collections::{History, Layout};
 use client::stream::Stream;
@@ -155,14 +154,10 @@ impl<'a> CollectionRestore<'a> {
             collection::Layout::Hashed => TargetKind::NewHashed,
         };
 
-        match (kind, args.bump.bump_revision) {
-            (TargetKind::NewOrdered, None) if is_etcd_store(&client, target).await => {
-                output::note(LONG_REVISIONS);
-            }
-            (TargetKind::NewHashed | TargetKind::Existing, Some(_)) => output::note(
+        if kind != TargetKind::NewOrdered && args.bump.bump_revision.is_some() {
+            output::note(
                 "warning: --bump-revision has no effect; only a new ordered collection jumps",
-            ),
-            _ => {}
+            );
         }
 
         let value_bytes_max = client.limits().await.map_err(read_error)?.value_bytes_max;
@@ -369,15 +364,6 @@ async fn check_target(
                --overwrite to replace rows"
             .to_owned(),
     })
-}
-
-/// Whether etcd's clients use the collection, as far as the endpoints show that to this role.
-async fn is_etcd_store(client: &Client, name: &str) -> bool {
-    if name == DEFAULT_STORE {
-        return true;
-    }
-    let nodes = client.diagnose().await;
-    nodes.iter().flat_map(|(_, node)| node.etcd_ports.values()).any(|store| store == name)
 }
 
 /// A put recreates a dropped collection as hashed, so this is likely after an accidental drop.
