@@ -1,4 +1,4 @@
-//! Gives the files that root creates in a data directory to that directory's owner.
+//! Makes the files that a command creates in a data directory private to that directory's owner.
 //!
 //! An operator restores or tries a node as root, and the service's user must then be able to start
 //! it.
@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
+use nix::sys::stat::{Mode, umask};
 use nix::unistd::Uid;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
@@ -24,6 +25,10 @@ pub(crate) fn keep_owner(
 ) -> Result<Exit, Failure> {
     let data = config.node.data.clone();
     access::check(&data).map_err(|problem| Failure::new(Exit::Failure, problem))?;
+
+    // The mask can only be read by setting it.
+    let inherited = umask(Mode::S_IRWXO);
+    umask(inherited | Mode::S_IRWXO);
     let result = command(config);
 
     if let Some(owner) = other_owner(&data)

@@ -10,8 +10,8 @@ use crate::host::clock::Entropy;
 use crate::host::storage::environment_folders;
 use crate::identity::generations::Generations;
 use crate::identity::{Identity, IdentityError, rejoin};
-use crate::node::Options;
 use crate::node::last_check::LastCheck;
+use crate::node::{Options, privacy};
 
 /// Exclusive ownership of a data directory. It is taken before anything else, so that a second
 /// process reports the first one and not a port that is in use.
@@ -40,6 +40,9 @@ impl Claim {
             return Err(StartError::Occupied(options.data));
         }
         let generations = Generations::load(&options.data, entropy.number())?;
+
+        // Only now is it certain that the directory is the node's, and not a mistyped path.
+        privacy::close_to_others(&options.data);
 
         // These files may hold the very space that the node waits for before it opens its data.
         for folder in environment_folders(&options.data) {

@@ -20,7 +20,7 @@ use super::Node;
 use super::divergence::DivergedState;
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER, blocking};
 
-const FOLDER: &str = "diverged";
+pub(super) const FOLDER: &str = "diverged";
 const LOST_WRITES: &str = "lost-writes";
 const OUTVOTED: &str = "outvoted";
 

@@ -11,6 +11,7 @@ pub(crate) mod kept_files;
 pub(crate) mod last_check;
 mod metrics;
 pub mod options;
+mod privacy;
 pub(crate) mod repairs;
 pub(crate) mod scheduler;
 pub(crate) mod scrubber;

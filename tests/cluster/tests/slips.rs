@@ -69,6 +69,20 @@ async fn a_backup_replaces_a_file_only_by_force_and_an_export_only_an_export() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn other_users_can_read_neither_a_new_data_directory_nor_an_existing_one() {
+    let cluster = one_node().await;
+    let data = cluster.node(0).data.display();
+    cluster.shell("rdbctl put users alice 1 && rdbctl snapshot").ok();
+    cluster.node(0).terminate();
+    assert_eq!(cluster.shell(&format!("find {data} -perm /o=rwx")).ok(), "");
+
+    cluster.shell(&format!("chmod -R go+rX {data}")).ok();
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    let modes = cluster.shell(&format!("cd {data} && stat -c %a . replication state"));
+    assert_eq!(modes.ok(), "750\n".repeat(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn status_warns_while_the_seeds_name_a_removed_node() {
     let mut cluster = Cluster::start_with(Options::default().nodes(4).groups(1)).await;
     let name = cluster.node(3).name.clone();
