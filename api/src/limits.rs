@@ -72,8 +72,8 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// The maximum number of live collections. Every node keeps the catalogue in memory.
 pub const COLLECTIONS_MAX: usize = 65_535;
 
-/// The maximum nesting depth of a JSON request. Ordinary requests need a depth of 2.
-pub const JSON_DEPTH_MAX: usize = 32;
+/// The nesting depth of a `/command` request: the command and its payload.
+pub const JSON_DEPTH_MAX: usize = 2;
 
 /// How many bytes a request body may use for each byte of the value, so that a value fits even if
 /// every byte is escaped.

@@ -13,6 +13,7 @@ use crate::request::Request;
 
 /// `POST /v1/snapshots`.
 pub(crate) async fn take(request: Request<'_>) -> Result<Reply, HttpError> {
+    request.query(&[])?;
     let state = request.state();
     // A stopping node accepts no new work.
     let requested = if state.draining.is_cancelled() {

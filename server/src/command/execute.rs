@@ -1,5 +1,6 @@
 //! Executes a validated `/command` request.
 
+use api::collection::Settings;
 use api::service::{Ack, Call, Found, Get, RequestError, Scan};
 
 use crate::command::reply;
@@ -48,8 +49,9 @@ pub(crate) async fn execute(
             let page = guard.scan(call, scan).await?;
             reply::page(&collection, &page)
         }
-        Action::Create => {
-            let created = guard.create_collection(call, collection.clone(), None).await?;
+        Action::Create(layout) => {
+            let settings = layout.map(|layout| Settings { layout, history: Default::default() });
+            let created = guard.create_collection(call, collection.clone(), settings).await?;
             Ok(reply::catalogue(&collection, "created", Ack { replay: created.replay }))
         }
         Action::Drop => {

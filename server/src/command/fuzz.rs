@@ -85,7 +85,10 @@ fn spelled(request: &CheckedCommand) -> String {
             }
             spell_range(range, put)
         }
-        Action::Create => "create collection",
+        Action::Create(layout) => {
+            put("layout", serde_json::json!(layout));
+            "create collection"
+        }
         Action::Drop => "drop collection",
         Action::List => "list collections",
     };
@@ -126,7 +129,7 @@ fn fuzz_requests() {
         request("put", r#","value":"v""#),
         request("put", r#","key":"k","value":"a\nb\u0000\ud83d\ude00","if_version":7"#),
         request("get", r#","key":"k","consistency":"stale""#),
-        request("get", r#","value":"v","x":[1,{"y":null,"z":1.5e3}]"#),
+        request("get", r#","value":"v","end":null"#),
         request("delete", r#","key":"k","if_version":3"#),
         request("delete", r#","value":"v""#),
         request("append", r#","key":"k","value":"v""#),
@@ -136,9 +139,9 @@ fn fuzz_requests() {
         request("range", r#","key":"a","end":"z","prefix":"p","limit":2,"cursor":"01""#),
         request("range", r#","value":"a","end":"z""#),
         request("find", r#","value":"v""#),
-        request("create collection", ""),
+        request("create collection", r#","layout":"ordered""#),
         request("drop collection", r#","value":"x""#),
-        r#" {"id":7,"action":"list collections"} "#.to_owned(),
+        r#" {"action":"list collections"} "#.to_owned(),
     ];
     let words = [
         "{",

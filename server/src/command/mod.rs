@@ -47,7 +47,7 @@ pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError>
 
     let result = async {
         let mut call = request.call()?;
-        let consistency = requested_consistency(request.head.uri.query())?;
+        let consistency = requested_consistency(&request.query(&["consistency"])?)?;
         let value_bytes_max = request.state().options.value_bytes_max;
         let command = request::check(verb, fields, &bytes, value_bytes_max, consistency)?;
 
@@ -64,19 +64,15 @@ pub(crate) async fn handle(mut request: Request<'_>) -> Result<Reply, HttpError>
     result.await.map_err(|error| error.unknown_if(is_repeat && verb.writes))
 }
 
-/// The query's `consistency`, if it has one. Other parameters are ignored.
-fn requested_consistency(query: Option<&str>) -> Result<Option<Consistency>, HttpError> {
-    let mut requested = None;
-    for (_, value) in Query::raw(query).filter(|(name, _)| *name == "consistency") {
-        requested = Some(bounds::consistency(value.unwrap_or_default(), requested)?);
-    }
-    Ok(requested)
+/// The query's `consistency`, if it has one.
+fn requested_consistency(query: &Query<'_>) -> Result<Option<Consistency>, HttpError> {
+    query.text("consistency")?.map(|name| bounds::consistency(name, None)).transpose()
 }
 
 /// A command. [`parse`] reads it without a derived type, so its outer object is described here.
 #[cfg(test)]
 #[derive(schemars::JsonSchema)]
-#[schemars(description = "A command: an action with its arguments.")]
+#[schemars(description = "A command: an action with its arguments.", deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(crate) struct Command {
     /// The action to execute.

@@ -1,18 +1,17 @@
 //! Parses the JSON body of `/command` into its fields.
 //!
-//! The parser is strict where leniency would let two readers of one request disagree: it rejects
-//! duplicate fields, trailing bytes and invalid UTF-8. Like rdbv2, it skips unknown fields, down to
-//! [`JSON_DEPTH_MAX`]. It also skips a byte order mark. Strings without escapes are borrowed from
-//! the body.
+//! The parser rejects whatever it does not understand, because a misspelled condition would
+//! otherwise make a write unconditional. It skips a byte order mark. Strings without escapes are
+//! borrowed from the body.
 
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 
-use api::limits::JSON_DEPTH_MAX;
+use api::collection::Layout;
 use bytes::Bytes;
 use serde::Deserialize;
-use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, Visitor};
 
 use crate::http::error::HttpError;
 use crate::http::json::NOT_JSON;
@@ -20,12 +19,13 @@ use crate::http::json::NOT_JSON;
 /// The UTF-8 byte order mark, which some editors write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// The most fields in one object, known or not. Real requests have about ten.
-const FIELDS_MAX: usize = 64;
+/// How many characters of a field's name an error repeats.
+const SHOWN_NAME_MAX: usize = 32;
 
 /// The arguments of a command. Which of them apply depends on the action.
 #[derive(Debug, Default, PartialEq, Eq)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Payload"))]
+#[cfg_attr(test, schemars(deny_unknown_fields))]
 #[cfg_attr(test, schemars(extend("type" = ["object", "null"])))]
 pub(crate) struct Fields<'b> {
     /// The one field that is outside the payload.
@@ -60,9 +60,9 @@ pub(crate) struct Fields<'b> {
     /// The lease to bind the written row to, instead of a TTL.
     pub(crate) lease: Option<Text<'b>>,
     /// The amount that `increment` adds. The default is 1.
-    // The parser accepts any type, because other actions ignore the field.
-    #[cfg_attr(test, schemars(with = "Option<i64>"))]
-    pub(crate) by: Skipped,
+    pub(crate) by: Option<i64>,
+    /// The layout for `create collection`. Without it, a collection of either layout may exist.
+    pub(crate) layout: Option<Layout>,
 }
 
 /// A string, which is borrowed from the body if it has no escapes.
@@ -113,9 +113,9 @@ pub(crate) fn parse(body: &[u8]) -> Result<Fields<'_>, HttpError> {
     Err(HttpError::bad_request(match complaint {
         // A syntax error inside a field is not a matter of the field's type.
         _ if !error.is_data() => format!("{NOT_JSON}: {error}"),
-        Some(complaint) if complaint != NOT_JSON => complaint,
+        Some(complaint) => complaint,
         // Serde's message would quote the value.
-        _ => format!("{NOT_JSON}: wrong type or nested too deeply at line {line} column {column}"),
+        None => format!("{NOT_JSON}: wrong type at line {line} column {column}"),
     }))
 }
 
@@ -135,7 +135,8 @@ struct Object<'f, 'b> {
 }
 
 impl<'b> Object<'_, 'b> {
-    /// Reads the value of one field. As in rdbv2, null counts as absent.
+    /// Reads the value of one field. As in rdbv2, a text that is null counts as absent. A number
+    /// must not be null, which is what JavaScript makes of `NaN`, and neither must the key.
     fn field<M: MapAccess<'b>>(&mut self, name: &str, map: &mut M) -> Result<(), M::Error> {
         let fields = &mut *self.fields;
         match (self.level, name) {
@@ -144,25 +145,24 @@ impl<'b> Object<'_, 'b> {
                 let complaint = &mut *self.complaint;
                 map.next_value_seed(Object { level: Level::Payload, fields, complaint })?;
             }
-            // The request's own object has depth 1.
-            (Level::Command, _) => _ = map.next_value_seed(Skip { depth: 2 })?,
             (Level::Payload, "collection") => fields.collection = map.next_value()?,
             (Level::Payload, "value") => fields.value = map.next_value()?,
-            (Level::Payload, "key") => fields.key = map.next_value()?,
+            (Level::Payload, "key") => fields.key = Some(map.next_value()?),
             (Level::Payload, "expected") => {
                 let expected: Option<Text<'b>> = map.next_value()?;
                 fields.expected = expected.map_or(Expected::Null, Expected::Value);
             }
-            (Level::Payload, "if_version") => fields.if_version = map.next_value()?,
+            (Level::Payload, "if_version") => fields.if_version = Some(map.next_value()?),
             (Level::Payload, "end") => fields.end = map.next_value()?,
             (Level::Payload, "prefix") => fields.prefix = map.next_value()?,
-            (Level::Payload, "limit") => fields.limit = map.next_value()?,
+            (Level::Payload, "limit") => fields.limit = Some(map.next_value()?),
             (Level::Payload, "cursor") => fields.cursor = map.next_value()?,
             (Level::Payload, "consistency") => fields.consistency = map.next_value()?,
-            (Level::Payload, "ttl_ms") => fields.ttl_ms = map.next_value()?,
+            (Level::Payload, "ttl_ms") => fields.ttl_ms = Some(map.next_value()?),
             (Level::Payload, "lease") => fields.lease = map.next_value()?,
-            (Level::Payload, "by") => fields.by = map.next_value_seed(Skip { depth: 3 })?,
-            (Level::Payload, _) => _ = map.next_value_seed(Skip { depth: 3 })?,
+            (Level::Payload, "by") => fields.by = Some(map.next_value()?),
+            (Level::Payload, "layout") => fields.layout = map.next_value()?,
+            (level, _) => return Err(self.complain(unknown_field(level, name))),
         }
         Ok(())
     }
@@ -181,10 +181,23 @@ fn wrong_type(level: Level, name: &str) -> String {
         (Level::Payload, "collection" | "value" | "key" | "consistency") => "a string",
         (Level::Payload, "end" | "prefix" | "cursor" | "lease") => "a string",
         (Level::Payload, "expected") => "a string or null",
-        (Level::Payload, "if_version" | "limit" | "ttl_ms") => "a whole number, without quotes",
-        _ => return NOT_JSON.to_owned(),
+        (Level::Payload, "layout") => "hashed or ordered",
+        _ => "a whole number, without quotes",
     };
     format!("payload.{name} must be {wanted}")
+}
+
+fn unknown_field(level: Level, name: &str) -> String {
+    let known = match level {
+        Level::Command => "a command has only action and payload",
+        Level::Payload => {
+            "a payload has collection, key, value, if_version, expected, ttl_ms, lease, by, end, \
+             prefix, limit, cursor, consistency and layout"
+        }
+    };
+    // The client chose the name, so it is escaped.
+    let shown: String = name.chars().take(SHOWN_NAME_MAX).flat_map(char::escape_default).collect();
+    format!("field \"{shown}\" is unknown: {known}")
 }
 
 impl<'b> DeserializeSeed<'b> for Object<'_, 'b> {
@@ -214,15 +227,7 @@ impl<'b> Visitor<'b> for Object<'_, 'b> {
         let mut seen: Vec<Cow<'b, str>> = Vec::with_capacity(8);
         while let Some(Text(name)) = map.next_key()? {
             if seen.contains(&name) {
-                // The client chose the name, so it is escaped.
-                let shown: String = name.chars().take(32).flat_map(char::escape_default).collect();
-                return Err(
-                    self.complain(format!("field \"{shown}\" is given twice; give it once"))
-                );
-            }
-            if seen.len() == FIELDS_MAX {
-                let text = format!("too many fields in one object: at most {FIELDS_MAX}");
-                return Err(self.complain(text));
+                return Err(self.complain(format!("field \"{name}\" is given twice; give it once")));
             }
             self.field(&name, &mut map).inspect_err(|_| {
                 self.complaint.get_or_insert_with(|| wrong_type(self.level, &name));
@@ -230,85 +235,6 @@ impl<'b> Visitor<'b> for Object<'_, 'b> {
             seen.push(name);
         }
         Ok(())
-    }
-}
-
-/// Skips a value of any type, down to a maximum depth.
-#[derive(Clone, Copy)]
-struct Skip {
-    /// The value's depth, if it is an array or object.
-    depth: usize,
-}
-
-/// What is retained of a skipped value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Skipped {
-    #[default]
-    Null,
-    Whole(i64),
-    Other,
-}
-
-impl Skip {
-    fn inner<E: de::Error>(self) -> Result<Self, E> {
-        if self.depth > JSON_DEPTH_MAX {
-            return Err(E::custom("too deep"));
-        }
-        Ok(Self { depth: self.depth + 1 })
-    }
-}
-
-impl<'b> DeserializeSeed<'b> for Skip {
-    type Value = Skipped;
-
-    fn deserialize<D: Deserializer<'b>>(self, json: D) -> Result<Skipped, D::Error> {
-        json.deserialize_any(self)
-    }
-}
-
-impl<'b> Visitor<'b> for Skip {
-    type Value = Skipped;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Skipped, E> {
-        Ok(Skipped::Null)
-    }
-
-    fn visit_bool<E>(self, _: bool) -> Result<Skipped, E> {
-        Ok(Skipped::Other)
-    }
-
-    fn visit_u64<E>(self, number: u64) -> Result<Skipped, E> {
-        Ok(number.try_into().map_or(Skipped::Other, Skipped::Whole))
-    }
-
-    fn visit_i64<E>(self, number: i64) -> Result<Skipped, E> {
-        Ok(Skipped::Whole(number))
-    }
-
-    fn visit_f64<E>(self, _: f64) -> Result<Skipped, E> {
-        Ok(Skipped::Other)
-    }
-
-    fn visit_str<E>(self, _: &str) -> Result<Skipped, E> {
-        Ok(Skipped::Other)
-    }
-
-    fn visit_seq<A: SeqAccess<'b>>(self, mut seq: A) -> Result<Skipped, A::Error> {
-        let inner = self.inner()?;
-        while seq.next_element_seed(inner)?.is_some() {}
-        Ok(Skipped::Other)
-    }
-
-    fn visit_map<M: MapAccess<'b>>(self, mut map: M) -> Result<Skipped, M::Error> {
-        let inner = self.inner()?;
-        while map.next_key::<IgnoredAny>()?.is_some() {
-            map.next_value_seed(inner)?;
-        }
-        Ok(Skipped::Other)
     }
 }
 

@@ -3,12 +3,13 @@
 //! In a [`CheckedCommand`], every name and value is within its limit, and every field that could
 //! change the meaning belongs to the action. An error names the field, and says how to fix it.
 
+use api::collection::Layout;
 use api::limits::KEY_BYTES_MAX;
 use api::service::{Bounds, Consistency, ErrorCode, Range, Write};
 use api::{Condition, Operation};
 use bytes::Bytes;
 
-use crate::command::parse::{Expected, Fields, Skipped, Text};
+use crate::command::parse::{Expected, Fields, Text};
 use crate::http::bounds::{self, FieldNames};
 use crate::http::error::HttpError;
 
@@ -39,7 +40,7 @@ pub(crate) enum Action {
         limit: usize,
         cursor: Option<String>,
     },
-    Create,
+    Create(Option<Layout>),
     Drop,
     List,
 }
@@ -77,7 +78,9 @@ pub(crate) const VERBS: &[Verb] = &[
     Verb::read("get", &["key"], |draft| draft.get()),
     Verb::write("delete", &["key", "if_version"], |draft| draft.write(draft.delete()?)),
     Verb::write("append", &["key", "ttl_ms", "lease"], |draft| draft.write(draft.append()?)),
-    Verb::write("increment", &["key", "ttl_ms", "lease"], |draft| draft.write(draft.increment()?)),
+    Verb::write("increment", &["key", "by", "ttl_ms", "lease"], |draft| {
+        draft.write(draft.increment()?)
+    }),
     Verb::write("cas", &["key", "if_version", "expected", "ttl_ms", "lease"], |draft| {
         draft.write(draft.cas()?)
     }),
@@ -87,7 +90,9 @@ pub(crate) const VERBS: &[Verb] = &[
     }),
     Verb {
         op: "create_collection",
-        ..Verb::write("create collection", &[], |_| Ok(Action::Create))
+        ..Verb::write("create collection", &["layout"], |draft| {
+            Ok(Action::Create(draft.fields.layout))
+        })
     },
     Verb { op: "drop_collection", ..Verb::write("drop collection", &[], |_| Ok(Action::Drop)) },
     Verb { op: "list_collections", ..Verb::read(LIST, &[], |_| Ok(Action::List)) },
@@ -154,6 +159,8 @@ fn only_fields_of(verb: &Verb, fields: &Fields<'_>) -> Result<(), HttpError> {
         ("cursor", fields.cursor.is_some()),
         ("ttl_ms", fields.ttl_ms.is_some()),
         ("lease", fields.lease.is_some()),
+        ("by", fields.by.is_some()),
+        ("layout", fields.layout.is_some()),
     ];
     for (name, given) in given {
         if given && !verb.takes.contains(&name) {
@@ -218,14 +225,10 @@ impl Draft<'_> {
 
     fn increment(&self) -> Result<Operation, HttpError> {
         let key = self.needed_key()?;
-        match (self.fields.by, self.fields.value.as_deref().unwrap_or_default()) {
-            (Skipped::Null, "") => Ok(Operation::Increment { key, by: 1 }),
-            (Skipped::Whole(by), "") => Ok(Operation::Increment { key, by }),
-            _ => Err(HttpError::bad_request(
-                "increment takes payload.by, a whole number of 64 bits without quotes, and no \
-                 payload.value",
-            )),
+        if self.fields.value.as_deref().is_some_and(|value| !value.is_empty()) {
+            return Err(HttpError::bad_request("increment takes payload.by, and no payload.value"));
         }
+        Ok(Operation::Increment { key, by: self.fields.by.unwrap_or(1) })
     }
 
     fn cas(&self) -> Result<Operation, HttpError> {

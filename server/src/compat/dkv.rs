@@ -63,6 +63,7 @@ pub(crate) async fn read(mut request: Request<'_>) -> Result<Reply, HttpError> {
 pub(crate) async fn write(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let call = request.call()?;
     request.set_op("put");
+    request.query(&[])?;
     let DkvRow { key, value } = json::row(&request.body(body::Kind::Json).await?, EXAMPLE)?;
     let field = |text: Option<Base64>, name| decode(text.as_ref().map_or("", |text| &text.0), name);
     let write = put(field(key, "key")?, field(value, "value")?, &request.state().options)?;

@@ -27,7 +27,7 @@ const EXAMPLE: &str = r#"{"key":"the_answer","val":42}"#;
 /// A row in Ravel's format. In requests, field names may also be capitalized.
 #[derive(Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 #[cfg_attr(test, schemars(!default))]
 pub(crate) struct RavelRow {
     /// The row's key.

@@ -145,12 +145,12 @@ async fn operation(request: &mut Request<'_>) -> Result<(Operation, Lifetime), H
     let value = request.body(body::Kind::Value).await?;
     let operation = match op {
         "put" => Operation::Put { key, value, condition },
-        "delete" => Operation::Delete { key, condition },
+        "delete" if value.is_empty() => Operation::Delete { key, condition },
         "append" if by.is_none() => Operation::append(key, value),
         "increment" if value.is_empty() => Operation::Increment { key, by: by.unwrap_or(1) },
         _ => {
             return Err(HttpError::bad_request(
-                "append takes a body and increment takes by=NUMBER",
+                "append takes a body, increment takes by=NUMBER, and DELETE takes neither",
             ));
         }
     };

@@ -1,6 +1,6 @@
 //! Serves `/v1/txn`. [`parse`] reads the transaction, and this module renders its results.
 
-mod outline;
+pub(crate) mod outline;
 pub(crate) mod parse;
 
 use std::borrow::Cow;

@@ -116,6 +116,12 @@ impl Methods {
         self
     }
 
+    /// Sets [`RouteOptions::is_conditional`].
+    pub(super) fn conditional(mut self) -> Self {
+        self.options.is_conditional = true;
+        self
+    }
+
     /// Sets [`RouteOptions::is_event_source`].
     pub(super) fn event_source(mut self, matches: fn(&Parts) -> bool) -> Self {
         self.options.is_event_source = Some(matches);

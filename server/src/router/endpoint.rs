@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
+use api::service::ErrorCode;
 use api::wire::error::Format;
-use axum::http::header::ALLOW;
+use axum::http::header::{ALLOW, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -62,6 +63,8 @@ pub(super) enum Api {
 pub(super) struct RouteOptions {
     /// Whether no response has the value of a row, whatever the method.
     pub(super) omits_values: bool,
+    /// Whether the handlers apply `If-Match` and `If-None-Match`.
+    pub(super) is_conditional: bool,
     /// Recognizes the request of an `EventSource`, which gets a retryable error as an event.
     pub(super) is_event_source: Option<fn(&Parts) -> bool>,
 }
@@ -142,10 +145,25 @@ impl Endpoint {
         let has_own_id = head.headers.contains_key(header::IDEMPOTENCY_KEY);
         let mut guard =
             Guard::admit(state, context, credentials, has_own_id, protected.need, trace).await?;
+        self.check_conditions(head)?;
         guard.sends_values = !self.options.omits_values
             && !matches!(head.method, Method::HEAD | Method::PUT | Method::DELETE);
         guard.is_read_only = context.is_foreign || head.method == Method::HEAD;
         Ok((guard, protected))
+    }
+
+    /// Rejects a write with a condition that the route would ignore.
+    fn check_conditions(&self, head: &Parts) -> Result<(), HttpError> {
+        let has_version = [IF_MATCH, IF_NONE_MATCH].iter().any(|it| head.headers.contains_key(it));
+        let is_ignored = head.headers.contains_key(IF_UNMODIFIED_SINCE)
+            || (has_version && !self.options.is_conditional);
+        if head.method.is_safe() || !is_ignored {
+            return Ok(());
+        }
+
+        let text = "this route does not apply that condition: use If-Match or If-None-Match on \
+                    /v1/kv, if_version in /command, or a transaction";
+        Err(HttpError { code: ErrorCode::NotSupported, ..HttpError::bad_request(text) })
     }
 
     fn render(&self, error: &HttpError, head: &Parts) -> Reply {

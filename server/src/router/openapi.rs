@@ -124,6 +124,13 @@ fn schemas() -> Map<String, Value> {
         generator.take_definitions(true)
     };
     let mut all = generate(settings.clone().for_deserialize(), requests);
+    for (name, schema) in &mut all {
+        if name.starts_with("Txn") {
+            remove_nulls(schema, |field, _| !rest::txn::outline::NULLABLE.contains(&field));
+        } else if name == "Payload" {
+            remove_nulls(schema, |field, property| field == "key" || is_integer(property));
+        }
+    }
     for (name, schema) in generate(settings.for_serialize(), responses) {
         let mut schema = Schema::try_from(schema).unwrap();
         if let Some(request) = all.get(&name) {
@@ -140,6 +147,16 @@ fn schemas() -> Map<String, Value> {
     assert_eq!(numbered, None, "two types have the same schema name");
     all.values_mut().for_each(variants::merge);
     merge_extensions(all)
+}
+
+/// Removes `null` from the optional fields of a request whose parser rejects it.
+fn remove_nulls(schema: &mut Value, is_rejected: fn(&str, &Value) -> bool) {
+    let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
+    for (field, property) in properties.into_iter().flatten() {
+        if property["type"].is_array() && is_rejected(field, property) {
+            property["type"] = property["type"][0].take();
+        }
+    }
 }
 
 /// Turns the [`EXTENSIONS`] into optional fields, so that generated clients keep their type names.

@@ -52,11 +52,19 @@ fn rows() -> ApiRouter {
     ApiRouter::new(Api::Rows)
         .route(
             "/v1/kv/{collection}",
-            get(Any, kv::list).put(Any, kv::change).post(Any, kv::change).delete(Any, kv::change),
+            get(Any, kv::list)
+                .put(Any, kv::change)
+                .post(Any, kv::change)
+                .delete(Any, kv::change)
+                .conditional(),
         )
         .route(
             "/v1/kv/{collection}/{*key}",
-            get(Any, kv::get).put(Any, kv::change).post(Any, kv::change).delete(Any, kv::change),
+            get(Any, kv::get)
+                .put(Any, kv::change)
+                .post(Any, kv::change)
+                .delete(Any, kv::change)
+                .conditional(),
         )
         .route("/put", post(Any, ravel::put).put(Any, ravel::put))
         .route("/get", get(Any, ravel::get).post(Any, ravel::get))

@@ -95,6 +95,39 @@ async fn collections_are_created_listed_and_dropped() {
 }
 
 #[tokio::test]
+async fn a_collection_is_created_with_the_requested_layout() {
+    let node = start().await;
+    ok(&node, "create collection", json!({ "collection": "c", "layout": "ordered" })).await;
+    assert_eq!(node.get("/v1/collections").await.json()["collections"][0]["layout"], "ordered");
+}
+
+#[tokio::test]
+async fn a_write_with_a_part_that_its_route_would_ignore_changes_nothing() {
+    let node = start().await;
+    let put = request("put", json!({ "collection": "c", "key": "k", "value": "v" }));
+    let date = "Thu, 01 Jan 1970 00:00:00 GMT";
+    for (route, header, body) in [
+        ("POST /command", Some(("if-match", "\"9\"")), &*put),
+        ("POST /command", Some(("if-none-match", "*")), &put),
+        ("PUT /v1/collections/c", Some(("if-none-match", "*")), ""),
+        ("PUT /v1/kv/c/k", Some(("if-unmodified-since", date)), "v"),
+        ("DELETE /v1/kv/c/k", None, r#"{"if_version":9}"#),
+        ("POST /put", Some(("if-match", "*")), r#"{"key":"k","val":1}"#),
+        ("POST /put", None, r#"{"key":"k","val":1,"ttl":5}"#),
+        ("POST /v0/kv", None, r#"{"key":"aw==","ttl":5}"#),
+        ("POST /v0/kv?ttl_ms=5", None, r#"{"key":"aw=="}"#),
+        ("POST /v1/snapshots?dry_run", None, ""),
+        ("POST /v1/txn/c", None, r#"{"then":[{"delete":{"start":"a","end":null}}]}"#),
+        ("POST /v1/txn/c", None, r#"{"then":[{"put":{"key":"k","value":"","ttl_ms": null}}]}"#),
+        ("POST /v1/txn/c", None, r#"{"then":[{"increment":{"key":"k","by":null}}]}"#),
+    ] {
+        let response = node.send(route, header.as_slice(), body.as_bytes()).await;
+        assert_eq!(response.status, 400, "{route} {header:?} {body}: {response:?}");
+    }
+    assert_eq!(node.fake.calls(), 0);
+}
+
+#[tokio::test]
 async fn a_range_is_in_the_order_of_values() {
     let node = start().await;
     for value in ["b", "a", "c", "\u{fc}"] {
@@ -328,8 +361,7 @@ async fn consistency_is_linearizable_unless_stale_is_requested() {
         ("", "", Linearizable),
         ("", "?consistency=stale", Stale),
         (r#","consistency":"stale""#, "", Stale),
-        (r#","consistency":"linearizable""#, "?other=1", Linearizable),
-        ("", "?other=%&&consistency=stale&consistency=stale", Stale),
+        (r#","consistency":"linearizable""#, "", Linearizable),
     ];
     for (field, query, expected) in cases {
         let url = node.url(&format!("/command{query}"));
@@ -337,7 +369,12 @@ async fn consistency_is_linearizable_unless_stale_is_requested() {
         assert_eq!(response.status(), 200);
         assert_eq!(*node.fake.last_consistency.lock(), Some(expected), "{field} {query}");
     }
-    for query in ["?consistency=weak", "?consistency", "?consistency=stale&consistency=weak"] {
+    for query in [
+        "?if_version=1",
+        "?consistency=weak",
+        "?consistency",
+        "?consistency=stale&consistency=weak",
+    ] {
         let url = node.url(&format!("/command{query}"));
         assert_eq!(node.http.post(url).body(get("")).send().await.unwrap().status(), 400);
     }

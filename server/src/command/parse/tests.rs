@@ -22,15 +22,10 @@ fn rejection(body: impl AsRef<[u8]>) -> String {
     error.text.into_owned()
 }
 
-/// A payload with an unknown field that nests `depth` arrays.
-fn nested(depth: usize) -> String {
-    format!(r#"{{"action":"get","payload":{{"x":{}{}}}}}"#, "[".repeat(depth), "]".repeat(depth))
-}
-
 #[test]
-fn known_fields_are_read_and_unknown_ones_skipped() {
-    let body = br#" {"action":"cas","id":7,"payload":{"collection":"c","key":"k","value":"v",
-        "expected":"e","if_version":3,"limit":5,"x":[1,{"y":null,"y":1.5e3}],"z":-1} }
+fn known_fields_are_read() {
+    let body = br#" {"action":"cas","payload":{"collection":"c","key":"k","value":"v",
+        "expected":"e","if_version":3,"limit":5} }
     "#;
     let fields = parse(body).unwrap();
     assert_eq!(fields.action.as_deref(), Some("cas"));
@@ -47,8 +42,13 @@ fn plain_texts_are_borrowed_and_escaped_ones_are_not() {
 }
 
 #[test]
-fn null_is_absence_except_where_it_is_expected() {
-    let body = br#"{"action":null,"payload":{"collection":null,"if_version":null,"ttl_ms":null}}"#;
+fn null_is_absence_only_for_texts_other_than_the_key() {
+    for field in ["key", "if_version", "limit", "ttl_ms", "by"] {
+        let text = rejection(format!(r#"{{"payload":{{"{field}":null}}}}"#));
+        assert!(text.starts_with(&format!("payload.{field} must be a")), "{text}");
+    }
+
+    let body = br#"{"action":null,"payload":{"collection":null,"value":null,"lease":null}}"#;
     assert_eq!(parse(body).unwrap(), Fields::default());
     assert_eq!(parse(br#"{"action":null,"payload":null}"#).unwrap(), Fields::default());
     let fields = parse(br#"{"payload":{"expected":null}}"#).unwrap();
@@ -87,7 +87,7 @@ fn a_field_of_a_wrong_type_is_named() {
         (r#"{"action":{"x":1}}"#, "action must be a string"),
         (r#"{"payload":"x"}"#, "payload must be an object"),
         (r#"{"payload":[]}"#, "payload must be an object"),
-        (r#"{"payload":{"x":{},"value":1}}"#, "payload.value must be a string"),
+        (r#"{"payload":{"value":1}}"#, "payload.value must be a string"),
         (r#"{"payload":{"limit":"1"}}"#, "payload.limit must be a whole number, without quotes"),
         (r#"{"payload":{"limit":1.5}}"#, "payload.limit must be a whole number, without quotes"),
         (r#"{"payload":{"limit":-1}}"#, "payload.limit must be a whole number, without quotes"),
@@ -115,29 +115,25 @@ fn a_field_given_twice_is_named() {
     // The same name by another spelling.
     let text = rejection(br#"{"payload":{"key":"a","\u006bey":"b"}}"#);
     assert_eq!(text, "field \"key\" is given twice; give it once");
-    let text = rejection(b"{\"\\u001b[31m\":1,\"\\u001b[31m\":1}");
-    assert_eq!(text, "field \"\\u{1b}[31m\" is given twice; give it once");
 }
 
 #[test]
-fn objects_have_a_bounded_number_of_fields() {
-    let fields = |count: usize| {
-        let fields: Vec<_> = (0..count).map(|n| format!("\"f{n}\":0")).collect();
-        format!("{{{}}}", fields.join(","))
-    };
-    assert!(parse(fields(FIELDS_MAX).as_bytes()).is_ok());
-    let text = rejection(fields(FIELDS_MAX + 1));
-    assert_eq!(text, "too many fields in one object: at most 64");
+fn an_unknown_field_is_named() {
+    for (body, start) in [
+        (r#"{"action":"put","if_version":1}"#, "field \"if_version\" is unknown: a command has"),
+        (r#"{"payload":{"ifVersion":1}}"#, "field \"ifVersion\" is unknown: a payload has"),
+        (r#"{"\u001b[31m":1}"#, "field \"\\u{1b}[31m\" is unknown"),
+    ] {
+        let text = rejection(body);
+        assert!(text.starts_with(start), "{text}");
+    }
 }
 
 #[test]
-fn nesting_ends_at_the_limit() {
-    // The request and its payload are two of the levels.
-    assert!(parse(nested(JSON_DEPTH_MAX - 2).as_bytes()).is_ok());
-    assert_unparsable(nested(JSON_DEPTH_MAX - 1));
-    assert_unparsable(nested(1_000_000));
+fn deep_nesting_is_rejected() {
+    rejection(format!(r#"{{"payload":{{"by":{}"#, "[".repeat(1_000_000)));
+    rejection(r#"{"payload":"#.repeat(100_000));
     assert_unparsable("[".repeat(1_000_000));
-    assert_unparsable(r#"{"payload":"#.repeat(100_000));
 }
 
 proptest! {

@@ -100,7 +100,7 @@ fn the_catalogues_actions_take_rdbv2s_superfluous_fields() {
     assert_eq!(action(r#"{"action":"list collections"}"#), Action::List);
     assert_eq!(of("list collections", r#""value":"x""#), Action::List);
     assert_eq!(of("drop collection", r#""value":"x""#), Action::Drop);
-    assert_eq!(of("create collection", r#""value":"""#), Action::Create);
+    assert_eq!(of("create collection", r#""value":"""#), Action::Create(None));
 }
 
 #[test]
@@ -127,6 +127,9 @@ fn errors_name_the_field_and_what_to_do() {
         ("cas", r#""key":"k","value":"v""#, "payload.expected is missing"),
         ("cas", r#""value":"v","expected":null"#, "payload.key is missing"),
         ("cas", r#""key":"k","value":"v","expected":"e","if_version":1"#, "are both given"),
+        ("put", r#""key":"k","value":"v","by":1"#, "by means nothing to this action"),
+        ("put", r#""key":"k","value":"v","layout":"ordered""#, "layout means nothing"),
+        ("create collection", r#""layout":"sorted""#, "payload.layout must be hashed or ordered"),
         ("drop collection", r#""key":"k""#, "key means nothing to this action"),
         ("range", r#""limit":0"#, "payload.limit must be in 1..=10000"),
         ("range", r#""limit":10001"#, "payload.limit must be in 1..=10000"),

@@ -13,6 +13,7 @@ pub(super) struct Base64(pub(super) String);
 /// A row in dkv's format.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub(crate) struct DkvRow {
     /// The row's key.
     #[cfg_attr(test, schemars(with = "Base64"))]

@@ -1,7 +1,8 @@
 //! Bounds the parts of a transaction's JSON before it is parsed.
 //!
 //! An empty object or string takes many times its length in memory. Serde also reads an object from
-//! an array, so only lists may be arrays.
+//! an array, so only lists may be arrays. And it reads `null` as an absent field, which would turn
+//! JavaScript's `NaN` into a delete without an end, or a row without a TTL.
 
 use api::limits::TXN_OPS_MAX;
 use api::txn::InvalidTxn;
@@ -13,7 +14,12 @@ use crate::http::json;
 /// The most JSON objects in a valid transaction: itself, one per compare, and two per operation.
 pub(super) const OBJECTS_MAX: usize = 1 + 3 * TXN_OPS_MAX;
 
-/// Rejects a body with too many objects or pushed values, or with an array in the wrong place.
+/// The fields in which `null` has a meaning: no lease, the current revision, `=`, and the value
+/// that an update keeps.
+pub(crate) const NULLABLE: [&str; 4] = ["lease", "revision", "op", "value"];
+
+/// Rejects a body with too many objects or pushed values, or with an array or a `null` in the wrong
+/// place.
 pub(super) fn check(body: &[u8]) -> Result<(), HttpError> {
     let mut objects = 0;
     let mut values = 0;
@@ -33,6 +39,10 @@ pub(super) fn check(body: &[u8]) -> Result<(), HttpError> {
                 return Err(misplaced_array(field));
             }
             b']' => is_in_values = false,
+            b'n' if rest.starts_with(b"ull") && !NULLABLE.map(str::as_bytes).contains(&field) => {
+                let field = String::from_utf8_lossy(field);
+                return Err(json::wrong(&format!("`{field:.64}` must not be null"), EXAMPLE));
+            }
             _ => {}
         }
         if matches!(byte, b'{' | b'[' | b',') {
