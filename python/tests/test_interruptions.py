@@ -15,6 +15,7 @@ from cluster import PATIENCE_SECONDS
 from rdb_client import aio
 from rdb_client._blocking._adapter import Transport
 
+from .aio._adapter import elsewhere
 from .aio.support import LONG, leases, until
 from .relay import after, hang, reject
 
@@ -248,7 +249,7 @@ async def test_concurrent_first_reads_share_a_snapshot(shop, relay):
     async def function(tx):
         slow = asyncio.create_task(tx.get("b"))
         await tx.get("a")
-        await shop.put("b", "1")
+        await elsewhere(lambda: shop.put("b", "1"))
         relay.released.set()
         return await slow
 

@@ -1,5 +1,6 @@
 """Mirrors."""
 
+import math
 import multiprocessing
 import os
 
@@ -38,7 +39,7 @@ async def test_a_mirror_that_cannot_load_raises(closed_port, ca):
 async def test_a_mirror_reports_its_age_and_outlasts_rejections(relayed, relay, suspend, caplog):
     await relayed.put("a", "1")
     relay.always("/watch/", reject(403, "forbidden"))
-    config = await relayed.mirror()
+    config = await relayed.mirror(max_age=math.inf)
     bounded = await relayed.mirror(max_age=LONG)
     await until(lambda: "forbidden" in caplog.text)
     relay.always("/kv/", reject(403, "forbidden"))
@@ -51,6 +52,23 @@ async def test_a_mirror_reports_its_age_and_outlasts_rejections(relayed, relay, 
     relay.faults.clear()
     await relayed.put("a", "2")
     await until(lambda: config["a"] == b"2" and bounded.age < LONG and bounded["a"] == b"2")
+
+
+async def test_a_mirror_raises_while_its_credentials_stay_rejected(relayed, relay, suspend, caplog):
+    await relayed.put("a", "1")
+    relay.always("/watch/", reject(401, "unknown_token"))
+    config = await relayed.mirror()
+    relay.always("/kv/", reject(403, "forbidden"))
+    await until(lambda: "forbidden" in caplog.text)
+    assert config["a"] == b"1"
+
+    suspend(LONG)
+    with pytest.raises(rdb.AuthError, match="cannot be updated"):
+        config.get("a")
+
+    relay.faults.clear()
+    await until(lambda: config.age < LONG)
+    assert config["a"] == b"1"
 
 
 async def test_a_new_mirror_has_no_handshake_left_for_a_fork_to_interrupt(relayed, relay):

@@ -2,13 +2,12 @@
 
 import contextlib
 import random
-import warnings
 
 import pytest
 
 from cluster import PATIENCE_SECONDS
 
-from ._adapter import rdb, together
+from ._adapter import elsewhere, rdb, together
 from .support import LONG, compact, contents, fails
 
 
@@ -89,19 +88,30 @@ async def test_an_update_of_the_lifetime_leaves_the_number_to_ensure(shop):
     assert (await shop.get("n")).ttl
 
 
-async def test_only_a_transaction_inside_a_function_warns(shop):
+@pytest.mark.parametrize(
+    "write",
+    [
+        lambda target: target.transact(lambda inner: inner.increment("n")),
+        lambda target: target.increment("n"),
+        lambda target: target.put("n", "1"),
+        lambda target: target.queue("n").put("1", delay=LONG),
+    ],
+)
+async def test_a_write_past_the_transaction_raises_before_it_is_sent(shop, either, write):
+    await either.put("a", "")
+
     async def outer(tx):
-        await shop.transact(lambda inner: inner.increment("n"))
+        tx.put("b", "")
+        await write(either)
 
-    with pytest.warns(RuntimeWarning, match="commits on its own") as caught:
+    with pytest.raises(RuntimeError, match="commit on its own"):
         await shop.transact(outer)
-    assert caught[0].filename == __file__
+    assert await contents(either) == {"a": b""} and await shop.get("b") is None
 
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", RuntimeWarning)
-        await together(*[lambda: shop.transact(lambda tx: tx.increment("n"))] * 4)
-        await shop.transact(lambda tx: tx.increment("n"))
-    assert await contents(shop) == {"n": b"6"}
+
+async def test_concurrent_transactions_are_not_nested(shop):
+    await together(*[lambda: shop.transact(lambda tx: tx.increment("n"))] * 4)
+    assert await contents(shop) == {"n": b"4"}
 
 
 async def test_get_many_is_one_request_and_conflicts_like_get(relayed, relay):
@@ -111,7 +121,7 @@ async def test_get_many_is_one_request_and_conflicts_like_get(relayed, relay):
     async def function(tx):
         seen.append([row and row.value for row in await tx.get_many(["a", "b", "a"])])
         if len(seen) == 1:
-            await relayed.put("b", "2")
+            await elsewhere(lambda: relayed.put("b", "2"))
         tx.put("c", "")
 
     await relayed.transact(function)
@@ -128,7 +138,7 @@ async def test_reads_are_a_snapshot_and_a_change_reruns_the_function(shop):
     async def function(tx):
         first = await tx.get("a")
         if len(seen) < 2:
-            await shop.txn({"then": [{"increment": {"key": key}} for key in "ab"]})
+            await elsewhere(lambda: shop.txn({"then": [{"increment": {"key": k}} for k in "ab"]}))
         second = await tx.get("b")
         seen.append([row and row.value for row in (first, second)])
         tx.put("c", "")
@@ -155,7 +165,7 @@ async def test_a_scan_conflicts_with_changes_in_what_it_covered(shop, key, delet
     async def function(tx):
         scans.append(await contents(tx, "k/", limit=limit))
         if len(scans) == 1:
-            await (shop.delete(key) if deletes else shop.put(key, ""))
+            await elsewhere(lambda: shop.delete(key) if deletes else shop.put(key, ""))
         tx.put("result", "")
 
     await shop.transact(function)
@@ -215,7 +225,7 @@ async def test_a_condition_that_follows_from_an_outdated_read_is_a_conflict(shop
     async def function(tx):
         number = int((await tx.get("n")).value)
         if number == 1:
-            await shop.put("n", "2")
+            await elsewhere(lambda: shop.put("n", "2"))
         tx.ensure("n", "==", number)
         return number
 
@@ -243,7 +253,7 @@ async def test_a_compaction_reruns_a_function_that_catches_it(shop, cluster):
 async def test_conflicts_end_at_the_timeout(shop, suspend):
     async def function(tx):
         await tx.get("n")
-        await shop.increment("n")
+        await elsewhere(lambda: shop.increment("n"))
         suspend(PATIENCE_SECONDS / 2)
         tx.put("a", "")
 

@@ -213,6 +213,7 @@ class Collection:
         """Loads the values of a prefix, and keeps them current in the background.
 
         During an outage, reads return the last values, or raise `Unavailable` after `max_age`.
+        Once the credentials have been rejected for a minute, they raise `AuthError`.
         """
         mirror = Mirror(self._routes, KeyRange.of(prefix), max_age)
         await mirror._load()

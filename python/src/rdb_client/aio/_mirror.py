@@ -7,7 +7,7 @@ from types import MappingProxyType
 
 from .._arguments import as_seconds
 from .._clock import backoff, now
-from .._errors import Error, Rejected, Unavailable
+from .._errors import AuthError, Error, Rejected, Unavailable
 from .._keys import KeyRange
 from .._waiting import log
 from ._adapter import Event, block_until, sleep, spawn
@@ -21,6 +21,9 @@ POLL_SECONDS = 1.0
 # A rejection usually lasts until someone changes a token or a role.
 RETRY_PAUSE_MAX = 5.0
 
+# How long reads outlast rejected credentials. That leaves time to replace a token or a role.
+REJECTION_SECONDS_MAX = 60.0
+
 
 class Mirror(Mapping[str, bytes]):
     """The values of a prefix by their keys. A read sends no request."""
@@ -28,7 +31,11 @@ class Mirror(Mapping[str, bytes]):
     def __init__(self, routes: Routes, keys: KeyRange, max_age: float | None) -> None:
         self._routes = routes
         self._keys = keys
-        self._max_age = math.inf if max_age is None else as_seconds(max_age, "max_age")
+        is_unlimited = max_age is None or max_age == math.inf
+        self._max_age = math.inf if is_unlimited else as_seconds(max_age, "max_age")
+        self._rejection_max = math.inf if max_age == math.inf else REJECTION_SECONDS_MAX
+        # The first rejection of the credentials since the last confirmation, and its time.
+        self._rejection: tuple[AuthError, float] | None = None
         # Each batch replaces the dictionary, so that a reader never sees half of a transaction.
         self._values: dict[str, bytes] = {}
         self._confirmed_at = -math.inf
@@ -68,6 +75,10 @@ class Mirror(Mapping[str, bytes]):
             raise Rejected("closed", "the mirror is closed, or its client or event loop is")
         if (age := self.age) > self._max_age:
             raise Unavailable("stale", f"the mirror was last confirmed {age:.0f} s ago")
+        if rejection := self._rejection:
+            error, rejected_at = rejection
+            if now() - rejected_at > self._rejection_max:
+                raise AuthError(error.code, f"the mirror cannot be updated: {error.message}")
         return MappingProxyType(self._values)
 
     def close(self) -> None:
@@ -115,6 +126,8 @@ class Mirror(Mapping[str, bytes]):
                 try:
                     await self._watch(pid, ready)
                 except Error as error:
+                    if isinstance(error, AuthError) and not self._rejection:
+                        self._rejection = (error, now())
                     ready.set()
                     if self._is_followed_in(pid):
                         log.warning("cannot update %r: %s", self, error)
@@ -154,4 +167,6 @@ class Mirror(Mapping[str, bytes]):
                 else:
                     values.pop(event.key, None)
             self._values = values
+        if watch._confirmed_at > self._confirmed_at:
+            self._rejection = None
         self._confirmed_at = watch._confirmed_at

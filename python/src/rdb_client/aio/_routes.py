@@ -9,6 +9,7 @@ from .._errors import Rejected, Unavailable
 from .._http import Request, json_body, target
 from .._keys import KeyRange
 from .._rows import Json, Row, decode_row, encode
+from ._nesting import check_outside_function
 from ._session import Session
 
 PAGE_ROWS = 1000
@@ -26,6 +27,8 @@ class Routes:
     async def txn(self, txn: Json, **options: Any) -> Json:
         """Runs a transaction. The options are those of `Request`."""
         request = Request("POST", target("txn", self.collection), json_body(txn), **options)
+        if request.writes:
+            check_outside_function()
         response = await self.session.send(request)
         return response.json()
 

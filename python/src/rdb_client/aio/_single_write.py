@@ -8,6 +8,7 @@ from .._errors import ConditionFailed, Error, OutcomeUnknown
 from .._http import Request, target
 from .._rows import Json, encode
 from .._writes import Write
+from ._nesting import check_outside_function
 from ._routes import Routes
 
 _HASHED_METHODS = {"put": "PUT", "delete": "DELETE", "increment": "POST"}
@@ -58,6 +59,7 @@ async def _read_result(routes: Routes, write: Write, revision: int) -> Json:
 async def _run_hashed(
     routes: Routes, write: Write, idempotency_key: str | None, if_version: int | None
 ) -> Json:
+    check_outside_function()
     increment = {"op": "increment", "by": write.by} if write.kind == "increment" else {}
     route = target("kv", routes.collection, key=write.key, **write.lifetime, **increment)
     condition = {"If-Match": f'"{if_version}"'} if if_version else {"If-None-Match": "*"}

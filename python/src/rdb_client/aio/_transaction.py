@@ -5,10 +5,8 @@ unchanged, so the function appears to run at that instant.
 """
 
 import inspect
-import warnings
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar
 
 from .. import _writes
 from .._arguments import Data, as_keys, as_limit
@@ -21,13 +19,11 @@ from .._writes import Write
 from ._adapter import resolve, sleep
 from ._lease import Lease, lifetime
 from ._lock import Lock
+from ._nesting import check_outside_function, inside_function
 from ._routes import PAGE_ROWS, TXN_PARTS_MAX, Routes
 
 # With longer pauses, a function that has lost a few times would rarely get another chance.
 CONFLICT_PAUSE_MAX = 0.2
-
-# The transaction whose function this thread or task is running.
-_running: ContextVar["Transaction | None"] = ContextVar("rdb_client.transaction", default=None)
 
 
 class Transaction:
@@ -193,9 +189,9 @@ class Transaction:
         return self._revision == revision
 
     async def _call(self, function: Callable[["Transaction"], object]) -> object:
-        outer = _running.set(self)
         try:
-            return await resolve(function(self))
+            with inside_function():
+                return await resolve(function(self))
         except (Compacted, OutcomeUnknown, Unavailable):
             raise
         except Exception:
@@ -203,7 +199,6 @@ class Transaction:
             raise
         finally:
             self._has_returned = True
-            _running.reset(outer)
 
     async def _prefer_failed_ensure(self) -> None:
         """Raises the error of an `ensure` that would have ended the function before another one."""
@@ -288,11 +283,7 @@ async def run(
     if fence and fence.lease._routes.collection != routes.collection:
         raise ValueError("a fence must be in the transaction's collection; use its token elsewhere")
 
-    outer = _running.get()
-    if outer and not outer._has_returned:
-        danger = "it stays if the outer one fails, and is repeated if that runs again"
-        message = f"a transaction inside a transaction function commits on its own: {danger}"
-        warnings.warn(message, RuntimeWarning, stacklevel=3)
+    check_outside_function()
 
     deadline = Deadline(routes.session.settings.timeout)
     conflicts = 0
