@@ -24,7 +24,8 @@ done
 for program in "$@"; do
     copy="$root/usr/local/bin/$(basename "$program")"
     cp "$program" "$copy"
-    strip --strip-debug "$copy"
+    # Backtraces need the names of functions, but not those of their exception tables.
+    strip --strip-debug --wildcard --strip-symbol='GCC_except_table*' "$copy"
     # Lines look like `libc.so.6 => /lib/... (0x...)` and `/lib64/ld-... (0x...)`.
     ldd "$program" | awk '$2 == "=>" { print $3 } $1 ~ /^\// { print $1 }' |
         while read -r library; do
