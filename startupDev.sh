@@ -148,6 +148,10 @@ choose_nodes() {
     local n size
     read_nodes
     if is_bootstrapped; then return; fi
+
+    [ -n "$restore_source" ] || ! ls "$RDB_HOME"/rdb/state/rdb/records/* >/dev/null 2>&1 ||
+        fail "a cluster ran here before, but there is no data in $(data_place)" \
+            "mount its disk, or pass --restore; for a new cluster, first run ./stopDev.sh --volumes"
     size=${RDB_NODES:-$(count joining member)}
     states=()
     for ((n = 0; n < size; n++)); do states[n]=member; done
@@ -213,6 +217,7 @@ prepare_nodes() {
     local names name
     names=$(nodes joining member leaving)
     RDB_NODES=$((${names##*_} + 1)) ./generateCerts.sh
+    make_private_directory "$RDB_HOME/rdb/state"
     [ "${RDB_VOLUMES:-}" != named ] || return 0
     for name in $names; do make_private_directory "$RDB_HOME/$name"; done
 }

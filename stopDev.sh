@@ -64,6 +64,7 @@ move_data() {
 # Removes the files that are only valid with the nodes' data.
 forget_cluster() {
     rm -f "$RDB_HOME"/rdb/{admin.token,restoring,restoring.backup,restoring.backup.new}
+    rm -rf "${RDB_HOME:?}/rdb/state/rdb"
 }
 
 remove_volumes() {

@@ -62,7 +62,7 @@ stop_unit() {
 
 # Verifies a unit, and runs its ExecStart with its user and environment, but no sandbox.
 start_unit() {
-    local name=$1 unit=/lib/systemd/system/$1.service warnings user group mask directory
+    local name=$1 unit=/lib/systemd/system/$1.service warnings user group mask directory variables
     if unit_runs "$name"; then return 0; fi
     # An unknown setting is only a warning.
     if ! warnings=$(systemd-analyze verify --man=no "$unit" 2>&1) ||
@@ -76,10 +76,15 @@ start_unit() {
     directory=$(unit_setting "$unit" RuntimeDirectory)
     [ -z "$directory" ] || rm -rf "/run/$directory"
     [ -z "$directory" ] || install -d -o "${user:-root}" -g "${group:-root}" "/run/$directory"
+    for directory in $(unit_setting "$unit" StateDirectory); do
+        install -d -m 700 -o "${user:-root}" -g "${group:-root}" "/var/lib/$directory"
+    done
+    variables=$(unit_setting <(cat "$unit" /etc/systemd/system/"$name".service.d/*.conf 2>/dev/null) \
+        Environment | xargs)
     unit_setting "$unit" ExecStart | sed "s/^/umask ${mask:-022}; exec /" >"/run/$name.sh"
     spawn "$name" "$(unit_setting "$unit" Type)" "exec setpriv --reuid ${user:-root} \
         --regid ${group:-root} --init-groups env -i -C / NOTIFY_SOCKET=/run/$name.notify \
-        $(unit_setting "$unit" Environment) sh /run/$name.sh </dev/null >>/run/$name.log 2>&1"
+        $variables sh /run/$name.sh </dev/null >>/run/$name.log 2>&1"
 }
 
 # spawn NAME TYPE COMMAND: starts the command in the background. With the type notify, it fails if

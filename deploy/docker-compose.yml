@@ -35,6 +35,10 @@ x-node-settings: &node-settings
   # The engine restarts a container regardless of its exit code.
   RDB_NODE_STAY_DOWN: "true"
   RDB_NODE_DATA_DIR: /var/lib/rdb
+  # The engine hides that clients are local, and the proxy's ports are published only on 127.0.0.1.
+  RDB_NODE_OPEN_ACCESS: "true"
+  # Here a node records that it has a cluster, so that it bootstraps none if its data is missing.
+  XDG_STATE_HOME: /var/lib/rdb-state
   RDB_HTTPS_LISTEN: 0.0.0.0:8080
   RDB_HTTPS_CERT: /etc/rdb/certs/node.crt
   RDB_HTTPS_KEY: /etc/rdb/certs/node.key
@@ -98,6 +102,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_0:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_0:/etc/rdb/certs:ro,z
       - *nodes
+      - &state ${RDB_HOME:?}/rdb/state:/var/lib/rdb-state:z
   rdb_replica_1:
     <<: *node
     profiles: [rdb_replica_1]
@@ -108,6 +113,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_1:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_1:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_2:
     <<: *node
     profiles: [rdb_replica_2]
@@ -118,6 +124,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_2:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_2:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_3:
     <<: *node
     profiles: [rdb_replica_3]
@@ -128,6 +135,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_3:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_3:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_4:
     <<: *node
     profiles: [rdb_replica_4]
@@ -138,6 +146,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_4:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_4:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_5:
     <<: *node
     profiles: [rdb_replica_5]
@@ -148,6 +157,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_5:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_5:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_6:
     <<: *node
     profiles: [rdb_replica_6]
@@ -158,6 +168,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_6:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_6:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_7:
     <<: *node
     profiles: [rdb_replica_7]
@@ -168,6 +179,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_7:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_7:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
   rdb_replica_8:
     <<: *node
     profiles: [rdb_replica_8]
@@ -178,6 +190,7 @@ services:
       - ${RDB_HOME:?}/rdb_replica_8:/var/lib/rdb:z
       - ${RDB_HOME:?}/rdb/certs/containers/rdb_replica_8:/etc/rdb/certs:ro,z
       - *nodes
+      - *state
 
 networks:
   cluster:

@@ -20,6 +20,8 @@ services:
       RDB_NODE_STAY_DOWN: "true"
       RDB_ETCD_LISTEN: http://0.0.0.0:2379
       RDB_ETCD_PLAINTEXT: "true"
+      # Like an etcd without auth, it serves everybody on this network. Do not publish its port.
+      RDB_NODE_OPEN_ACCESS: "true"
       RDB_CLUSTER_GROUPS: 1
       RDB_CLUSTER_FOUNDING_DELAY: 0s
       # rdb's own API and the peer port listen only inside the container.

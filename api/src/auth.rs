@@ -136,7 +136,7 @@ pub enum Limit {
 /// The rules by which a node authorizes requests.
 #[derive(Clone, Debug)]
 pub enum Enforcement {
-    /// Auth is disabled, so every request is allowed.
+    /// Auth is disabled, so the node's settings decide whom it serves.
     Off,
     /// Auth is enabled.
     On {

@@ -105,6 +105,16 @@ impl Client {
         self.new_token("enable", code, |hash| json!({"hash": hash, "closed": closed})).await
     }
 
+    /// Creates another token with the role `admin`, in place of a lost one, and changes no role.
+    /// The caller is authenticated as for [`Self::enable_auth`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Rejected`] with the code `bad_request` if access control is not enabled.
+    pub async fn replace_admin_token(&self, code: Option<&str>) -> Result<NewToken, Error> {
+        self.new_token("enable", code, |hash| json!({"hash": hash})).await
+    }
+
     /// Creates a token with the given role.
     ///
     /// Tokens with the same `name` are one principal, and so share idempotency keys and rate

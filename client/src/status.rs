@@ -6,8 +6,8 @@
 mod relayed;
 
 pub use api::status::{
-    AuthStatus, Diagnostics, ELECTIONS_WINDOW, ExpiringCertificate, GroupStatus, NodeStatus,
-    PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
+    AuthStatus, BeforeAuth, Diagnostics, ELECTIONS_WINDOW, ExpiringCertificate, GroupStatus,
+    NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
 };
 
 use reqwest::{Method, StatusCode};

@@ -15,6 +15,7 @@ use api::limits::{
     WATCH_PROGRESS_INTERVAL,
 };
 use api::service::Consistency;
+use api::status::BeforeAuth;
 use runtime::memory::NodeMemory;
 
 pub use etcd_version::EtcdVersion;
@@ -125,8 +126,8 @@ pub struct Options {
     pub allowed_origins: Vec<String>,
     /// The client address of each node, by name, for dkv's status and etcd's member list.
     pub advertised: BTreeMap<String, String>,
-    /// Whether only monitoring and the operator are served while auth is disabled.
-    pub require_auth: bool,
+    /// Whom the server serves while auth is disabled.
+    pub before_auth: BeforeAuth,
     /// The public keys that backups are encrypted to. Only those who may take a backup learn them,
     /// because they allow forging one.
     pub backup_recipients: Vec<String>,
@@ -218,7 +219,7 @@ impl Options {
             drain_notice: Duration::ZERO,
             allowed_origins: Vec::new(),
             advertised: BTreeMap::new(),
-            require_auth: false,
+            before_auth: BeforeAuth::default(),
             backup_recipients: Vec::new(),
             is_unoptimized: false,
             has_client_only_ca: false,

@@ -12,7 +12,11 @@ from client import Client
 from commands import TIMEOUT_SECONDS, CommandError, eventually, run
 
 CHART = "deploy/helm/rdb"
-IMAGE = ['--set-json=image.repository="localhost/rdb"', '--set-json=image.tag="first"']
+REQUIRED = [
+    '--set-json=image.repository="localhost/rdb"',
+    '--set-json=image.tag="first"',
+    "--set-json=auth.enabled=false",
+]
 TIMEOUT = f"--timeout={TIMEOUT_SECONDS}s"
 HTTPS_PORT = 8080
 
@@ -77,7 +81,7 @@ class Release:
 
     def install(self, values=None, chart=CHART):
         """Without values, this runs exactly the manual's command."""
-        self.helm("install", "rdb", chart, *IMAGE, *value_flags(values or {}))
+        self.helm("install", "rdb", chart, *REQUIRED, *value_flags(values or {}))
         self.ca = self.ca or self.get("configmap/rdb-ca")["data"]["ca.crt"]
         self.wait_ready()
         self.log("installed")

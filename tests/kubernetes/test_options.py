@@ -9,7 +9,7 @@ from dataclasses import replace
 from client import ResponseError
 from commands import eventually
 from pki import Ca
-from release import CHART, IMAGE, Release
+from release import CHART, REQUIRED, Release
 from writes import CheckedWrites
 
 
@@ -97,7 +97,7 @@ class Options(unittest.TestCase):
     def test_scheduler_puts_no_majority_into_the_only_zone(self):
         with Release("zones") as release:
             zones = "--set=zones.enabled=true,zones.count=3"
-            release.helm("install", "rdb", CHART, *IMAGE, zones, "--no-hooks")
+            release.helm("install", "rdb", CHART, *REQUIRED, zones, "--no-hooks")
 
             def check():
                 pods = release.pods().values()

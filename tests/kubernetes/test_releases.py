@@ -4,7 +4,7 @@ import unittest
 
 from old_releases import LAST_RELEASE, old_chart, releases
 from pki import Ca
-from release import CHART, IMAGE, TIMEOUT, Release, value_flags
+from release import CHART, REQUIRED, TIMEOUT, Release, value_flags
 from writes import CheckedWrites
 
 OLD_VALUES = {"image.tag": LAST_RELEASE, "settings.log.format": "json"}
@@ -12,7 +12,7 @@ OLD_VALUES = {"image.tag": LAST_RELEASE, "settings.log.format": "json"}
 
 def apply_template(release, chart, values):
     """Applies the rendered chart, as a tool does that neither looks objects up nor orders hooks."""
-    manifests = release.helm("template", "rdb", chart, "--skip-tests", *IMAGE, *value_flags(values))
+    manifests = release.helm("template", "rdb", chart, "--skip-tests", *REQUIRED, *value_flags(values))
     release.kubectl("apply", "--filename=-", stdin=manifests)
     release.kubectl("wait", "jobs", "--all", "--for=condition=Complete", TIMEOUT)
     release.kubectl("delete", "jobs", "--all")

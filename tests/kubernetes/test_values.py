@@ -4,7 +4,7 @@ import re
 import unittest
 
 from commands import ROOT, CommandError, eventually, run
-from release import CHART, IMAGE, Release, value_flags
+from release import CHART, REQUIRED, Release, value_flags
 
 SHARED_CERT = {"tls.existingSecret": "nodes", "tls.sharedCert": True}
 
@@ -114,11 +114,11 @@ FEATURES = {
 
 
 def render(values, *flags):
-    return run("helm", "template", "rdb", CHART, *IMAGE, *value_flags(values), *flags)
+    return run("helm", "template", "rdb", CHART, *REQUIRED, *value_flags(values), *flags)
 
 
 def render_file(text):
-    required = "--set=image.repository=rdb,tls.caSecret=ca"
+    required = "--set=image.repository=rdb,auth.enabled=false,tls.caSecret=ca"
     return run("helm", "template", "rdb", CHART, required, "--values=-", stdin=text)
 
 
@@ -128,11 +128,15 @@ def custom_names(text):
 
 class Values(unittest.TestCase):
     def test_chart_passes_lint(self):
-        self.assertIn("0 chart(s) failed", run("helm", "lint", "--strict", CHART, *IMAGE))
+        self.assertIn("0 chart(s) failed", run("helm", "lint", "--strict", CHART, *REQUIRED))
 
     def test_image_is_required(self):
         with self.assertRaisesRegex(CommandError, "set image.repository"):
             run("helm", "template", "rdb", CHART)
+
+    def test_auth_must_be_chosen(self):
+        with self.assertRaisesRegex(CommandError, "set auth.enabled"):
+            run("helm", "template", "rdb", CHART, "--set=image.repository=rdb")
 
     def test_invalid_values_are_rejected_by_name(self):
         for values, expected in REJECTED:

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{Binding, Role, Switch, Token, User};
+use crate::auth::{ADMIN, ANONYMOUS, Binding, Role, Switch, Token, User};
 use crate::collection::Settings;
 use crate::id::byte_id;
 use crate::limits::KEY_BYTES_MAX_V3;
@@ -63,6 +63,16 @@ pub struct Manifest {
     pub tokens: Vec<Token>,
     /// The roles of client certificates, by common name.
     pub certificates: BTreeMap<String, Binding>,
+}
+
+impl Manifest {
+    /// Enables auth and leaves `anonymous` no permission, for rows whose access rules are lost.
+    pub fn close(&mut self) {
+        let switch = Switch { since_ms: self.taken_ms, version: 1, narrowed: true };
+        self.switch.get_or_insert(switch);
+        self.roles.insert(ADMIN.to_owned(), Role::admin());
+        self.roles.insert(ANONYMOUS.to_owned(), Role::default());
+    }
 }
 
 /// A live collection.

@@ -269,6 +269,23 @@ pub struct AuthStatus {
     /// Whether the node's roles and tokens may be outdated, because it has had no contact with a
     /// majority of the meta group for a while.
     pub may_be_old: bool,
+    /// Whom the node serves while auth is disabled. It is absent once auth is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_auth: Option<BeforeAuth>,
+}
+
+/// Whom a node serves while auth is disabled. Probes and monitoring are open in any case.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum BeforeAuth {
+    /// Only the operator's certificate, because `node.require_auth` is set.
+    Operator,
+    /// Clients on loopback, and those with a certificate.
+    #[default]
+    Trusted,
+    /// Every client, because `node.open_access` is set.
+    Everyone,
 }
 
 impl AuthStatus {
@@ -278,7 +295,7 @@ impl AuthStatus {
             "the client port is open to everybody beyond loopback; \
              `rdbctl auth role put anonymous --allow none` closes it"
         } else {
-            "the client port is open to everybody beyond loopback; \
+            "node.open_access opens the client port to everybody beyond loopback; \
              `rdbctl auth enable --closed` closes it"
         };
         let old = "roles and tokens may be outdated, so stale reads are rejected until the node \

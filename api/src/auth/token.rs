@@ -21,6 +21,8 @@ byte_id!(
     8
 );
 
+const SECRET_PREFIX: &str = "rdb_";
+
 /// A token as the cluster stores it. Times are milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StoredToken"))]
@@ -66,7 +68,12 @@ impl Token {
 
     /// Formats random bits as a secret.
     pub fn secret(bits: [u8; 32]) -> String {
-        format!("rdb_{}", hex::encode(bits))
+        format!("{SECRET_PREFIX}{}", hex::encode(bits))
+    }
+
+    /// Returns whether rdb has made this secret, rather than an intermediary.
+    pub fn is_own_secret(secret: &[u8]) -> bool {
+        secret.starts_with(SECRET_PREFIX.as_bytes())
     }
 
     /// Returns whether the token has expired at this time.

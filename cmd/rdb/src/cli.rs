@@ -291,7 +291,7 @@ fn execute(command: Command) -> Result<Exit, Failure> {
     signals::start(hangup.as_slice())?;
 
     match command {
-        Command::Node(flags) => keep_owner(configure(flags)?, |config| Ok(run_node(config))),
+        Command::Node(flags) => keep_owner(configure(flags)?, run_node),
         Command::Dev { args, command: None } => dev::run(&args),
         Command::Dev { args, command: Some(_) } if args.has_startup_options() => {
             Err(Failure::usage("--data-dir is the only `rdb dev` option that this command accepts"))
@@ -319,7 +319,8 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         Command::Inspect(args) => inspect::run(&args),
         Command::Config(ConfigCommand::Check(args)) => check(args),
         Command::Config(ConfigCommand::Show(args)) => {
-            let (merged, warnings) = config::merged(args.flags).map_err(usage_error)?;
+            let flags = Flags { as_service: true, ..args.flags };
+            let (merged, warnings) = config::merged(flags).map_err(usage_error)?;
             warnings.iter().for_each(output::warning);
             if args.validate {
                 config::check::config(&merged).map_err(usage_error)?;
@@ -342,14 +343,15 @@ fn execute(command: Command) -> Result<Exit, Failure> {
     }
 }
 
-fn run_node(config: Config) -> Exit {
+fn run_node(config: Config) -> Result<Exit, Failure> {
+    node::lockout::check(&config).map_err(Failure::usage)?;
     if other_owner(&config.node.data).is_some() {
         tracing::warn!(
             "this node runs as root in another user's data directory, whose files that user gets \
              back only after a clean stop"
         );
     }
-    node::run(config, None)
+    Ok(node::run(config, None))
 }
 
 fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
@@ -419,7 +421,7 @@ fn load(flags: Flags) -> Result<(Config, Vec<String>), Problems> {
 }
 
 fn check(args: CheckArgs) -> Result<Exit, Failure> {
-    let (config, warnings) = load(args.flags).map_err(usage_error)?;
+    let (config, warnings) = load(Flags { as_service: true, ..args.flags }).map_err(usage_error)?;
     warnings.iter().for_each(output::warning);
     preflight::run(&config, args.user.as_deref())
 }

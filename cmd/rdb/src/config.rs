@@ -10,6 +10,7 @@
 //! * [`backup`] turns the settings of scheduled backups into a schedule.
 //! * [`etcd`] parses the list of etcd listeners, and `from_etcd` recognizes etcd's own flags.
 //! * [`seeds`] reads the seeds, the only setting that can change while the node runs.
+//! * `unit` reads the variables that systemd gives the node.
 //! * [`example`] generates a commented configuration file from the table.
 
 pub mod backup;
@@ -27,11 +28,12 @@ pub mod seeds;
 pub mod setting;
 mod suggestion;
 mod syntax;
+mod unit;
 pub mod value;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use certificates::Files;
 
@@ -119,9 +121,13 @@ pub struct Problems(pub Vec<String>);
 /// Merges the flags with the file and the environment. Also returns warnings about variables
 /// that look misspelled, and about paths.
 pub fn merged(flags: Flags) -> Result<(Merged, Vec<String>), Problems> {
-    let environment = own_variables()?;
+    let mut environment = own_variables()?;
     let path = flags.file.or_else(|| environment.get(flags::FILE_VARIABLE).map(PathBuf::from));
     let file = path.map(read).transpose()?;
+    if let Some((path, _)) = file.as_ref().filter(|_| flags.as_service) {
+        let of_unit = unit::variables(Path::new("/"), path);
+        environment = of_unit.into_iter().chain(environment).collect();
+    }
     let mut warnings: Vec<_> = environment
         .keys()
         .filter(|name| *name != flags::FILE_VARIABLE)

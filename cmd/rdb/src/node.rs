@@ -4,6 +4,8 @@ pub(crate) mod access;
 mod descriptors;
 pub(crate) mod down;
 mod edits;
+pub(crate) mod lockout;
+mod record;
 mod renewal;
 mod restart;
 mod seeds;
@@ -27,6 +29,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use self::access::CHOWN;
+use self::record::Records;
 use crate::config::backup::Backup;
 use crate::config::etcd::{self, Etcd};
 use crate::config::{Config, Https};
@@ -108,9 +111,12 @@ pub(crate) fn exit_of_start(error: &StartError) -> Exit {
     }
 }
 
-async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
+async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, Failure> {
     let mut signals = StopSignals::listen();
     let hangup = signal(SignalKind::hangup()).map_err(Failure::cannot("catch SIGHUP"))?;
+
+    let records = Records::open(&config);
+    config.node.bootstrap_veto = record::veto(&config, records.as_ref());
 
     // Claim the directory before the ports, so that a second process reports the directory.
     let claim = tokio::select! {
@@ -118,6 +124,7 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
         claim = claim(&config.node) => claim?,
         () = signals.recv() => return Ok(Stopped::Finally),
     };
+    lockout::mark(&config.node.data);
 
     let addresses = [config.https.listen].into_iter().chain(config.https.also_listen);
     let clients =
@@ -134,17 +141,12 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
         restart::on_bus_error(&node).map_err(Failure::cannot("catch SIGBUS"))?;
     }
     follow_seeds(&node, &config);
+    if let Some(records) = records {
+        tokio::spawn(records.keep(Arc::clone(&node)));
+    }
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
 
-    let mut options = server::Options { console: CONSOLE, ..config.server };
-    options.connections_max = descriptors::connections(options.connections_max)?;
-    options.connections_spare =
-        descriptors::spare_connections(options.connections_max, options.connections_spare);
-    // Behind a proxy, all clients come from one address.
-    options.connections_per_peer_max = options.connections_max;
-    if config.https.tls.as_ref().is_none_or(|tls| tls.ca_bundle.is_none()) {
-        options.admin_code_file = Some(config.node.data.join(ADMIN_CODE_FILE));
-    }
+    let options = server_options(&config)?;
     let server = Server::new(Arc::clone(&control), options)
         .map_err(|error| Failure::usage(format!("invalid setting: {error}")))?;
 
@@ -188,6 +190,20 @@ async fn serve(config: Config, restore: Option<Restore>) -> Result<Stopped, Fail
     node.stop().await;
     tracing::info!("stopped");
     restored.map(|()| Stopped::Finally)
+}
+
+/// Completes the server's settings with what depends on this machine.
+fn server_options(config: &Config) -> Result<server::Options, Failure> {
+    let mut options = server::Options { console: CONSOLE, ..config.server.clone() };
+    options.connections_max = descriptors::connections(options.connections_max)?;
+    options.connections_spare =
+        descriptors::spare_connections(options.connections_max, options.connections_spare);
+    // Behind a proxy, all clients come from one address.
+    options.connections_per_peer_max = options.connections_max;
+    if config.https.tls.as_ref().is_none_or(|tls| tls.ca_bundle.is_none()) {
+        options.admin_code_file = Some(config.node.data.join(ADMIN_CODE_FILE));
+    }
+    Ok(options)
 }
 
 /// Claims the data directory. That writes a few bytes, for which a full disk may keep it waiting.

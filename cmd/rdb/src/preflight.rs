@@ -29,6 +29,7 @@ pub(crate) fn run(config: &Config, user: Option<&str>) -> Result<Exit, Failure> 
     let mut of_machine = address_problems(config);
     let owner = config.node.data.metadata().map(|folder| Uid::from_raw(folder.uid()));
     let certificate_errors = node::certificate_errors(config);
+    let lockout = node::lockout::check(config).err();
 
     let switched_to = switch_user(config, user)?;
     of_machine.extend(node::access::check(&config.node.data).err());
@@ -58,6 +59,7 @@ pub(crate) fn run(config: &Config, user: Option<&str>) -> Result<Exit, Failure> 
     if errors.is_empty() {
         errors.extend(certificate_errors.iter().map(ToString::to_string));
     }
+    errors.extend(lockout);
     warnings.extend(backup_problem(config));
 
     warnings.iter().for_each(output::warning);

@@ -92,7 +92,7 @@ pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Resul
     let into = options.into.as_deref();
     let contents = Contents::verify(source, into.unwrap_or(DEFAULT_STORE))?;
     match &contents {
-        Contents::Snapshot { conversion, .. } => etcd::check_node(&config, conversion, into)?,
+        Contents::Snapshot { .. } => etcd::check_node(&config, into)?,
         Contents::Backup { .. } if into.is_some() => {
             return Err(Failure::usage("--into is only for an etcd snapshot"));
         }
@@ -152,7 +152,7 @@ impl Restore {
 
         let cluster = api::service::Monitor::status(control).cluster_id;
         output::progress(format_args!("restored {rows} rows into the new cluster {cluster}"));
-        if manifest.switch.is_some() {
+        if saved_tokens > 0 {
             let verb = if options.drops_tokens { "dropped" } else { "kept" };
             output::progress(format_args!("{verb} the backup's {saved_tokens} tokens"));
         }

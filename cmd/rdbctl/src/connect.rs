@@ -22,6 +22,11 @@ pub(crate) fn connect(global: &GlobalFlags) -> Result<Client, CommandError> {
     builder(global)?.build().map_err(build_error)
 }
 
+/// Builds a client for the endpoints in the flags, without any credentials.
+pub(crate) fn connect_anonymously(global: &GlobalFlags) -> Result<Client, CommandError> {
+    anonymous_builder(global)?.build().map_err(build_error)
+}
+
 /// Builds a client without retries for each endpoint.
 pub(crate) fn connect_each(global: &GlobalFlags) -> Result<Vec<Client>, CommandError> {
     let builder = builder(global)?.retries(Policy { attempts_max: 1, ..Policy::default() });
@@ -38,12 +43,23 @@ fn build_error(error: BuildError) -> CommandError {
     usage(error.to_string(), "`rdbctl --help` shows how to set endpoints and certificates")
 }
 
-fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
+fn anonymous_builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
     let mut builder = Client::builder().endpoints(&global.endpoints).timeout(global.timeout);
     if let Some(path) = &global.cacert {
         let hint = "set --cacert or RDBCTL_CACERT to the cluster's CA certificate";
         builder = builder.ca_pem(read_pem(path, hint)?);
     }
+    if global.insecure_skip_verify {
+        builder = builder.insecure_skip_verify();
+    }
+    if global.verbosity() == Verbosity::Verbose {
+        builder = builder.trace(|step| output::note(escape_field(&trace_line(step))));
+    }
+    Ok(builder)
+}
+
+fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
+    let mut builder = anonymous_builder(global)?;
     if let (Some(cert), Some(key)) = (&global.cert, &global.key) {
         let hint = "set --cert and --key, or RDBCTL_CERT and RDBCTL_KEY, to your client \
                     certificate and its private key";
@@ -60,10 +76,6 @@ fn builder(global: &GlobalFlags) -> Result<Builder, CommandError> {
     }
     if global.insecure_skip_verify {
         output::note("warning: server certificates are not verified; do not send secrets");
-        builder = builder.insecure_skip_verify();
-    }
-    if global.verbosity() == Verbosity::Verbose {
-        builder = builder.trace(|step| output::note(escape_field(&trace_line(step))));
     }
     Ok(builder)
 }

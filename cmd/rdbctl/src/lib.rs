@@ -39,6 +39,7 @@ mod idempotency;
 mod input;
 mod missing;
 mod output;
+mod protection;
 mod refresh;
 mod reports;
 mod row_writer;

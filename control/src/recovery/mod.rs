@@ -51,7 +51,7 @@ pub enum Loss {
         known_index: u64,
     },
     /// The meta group is taken from a state that has lost records.
-    #[error("Collections, users, roles or tokens may be missing, and auth may be disabled.")]
+    #[error("Collections, users, roles or tokens may be missing.")]
     MetaRecords,
     /// Shards are taken from intact copies that are older than damaged ones.
     #[error("These shards are taken from older copies, because newer ones are damaged: {shards}")]

@@ -77,8 +77,13 @@ impl Salvage {
             return Err(RecoveryError::UnfinishedRestore);
         }
 
-        // A group may have fenced a collection that the catalogue still lists.
+        // Damage must not open the cluster.
         let mut manifest = meta.manifest(id, 0);
+        if meta.topology.auth_enabled && manifest.switch.is_none() {
+            manifest.close();
+        }
+
+        // A group may have fenced a collection that the catalogue still lists.
         let mut dropped: BTreeSet<_> = meta.drops.keys().copied().collect();
         for replica in &replicas {
             let view = replica.store.view()?;

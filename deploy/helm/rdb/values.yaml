@@ -50,8 +50,9 @@ tls:
   adminSecret: ""
 
 auth:
-  # Rejects requests without credentials. Auth cannot be disabled again.
-  enabled: false
+  # Required. `true` rejects requests without credentials, and cannot be undone. With `false`,
+  # everybody who can reach the pods has full access.
+  enabled: null
 
 etcd:
   # Ports that serve etcd's API, each for the collection `name`. A store may also have

@@ -45,6 +45,11 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    /// Returns the public keys of the fully trusted CAs. A renewed CA keeps its key.
+    pub fn ca_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.roots.roots.iter().map(|root| &*root.subject_public_key_info)
+    }
+
     /// Returns when the certificate or a CA above it expires.
     pub fn expiry(&self) -> Expiry {
         self.expiry

@@ -20,8 +20,11 @@
 //! * F5: no node bootstraps while an empty node knows of a member, or before members have had
 //!   `cluster.founding_delay` to send a hello. The seeds may list only wiped nodes.
 //! * F7: a node that has deleted its data to rejoin a cluster bootstraps none, and joins no other.
+//! * F8: no cluster is bootstrapped while a seed has a [veto](crate::Options::bootstrap_veto),
+//!   except by a restore.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -148,8 +151,8 @@ pub fn decide(
     {
         return Next::Wait(format!(
             "{name} belongs to a cluster or knows of one, so no second one is bootstrapped; \
-             waiting for a member to respond. If that cluster is permanently gone, restart the \
-             empty nodes"
+             waiting for a member to respond. If that cluster is permanently gone, follow the \
+             advice in the log of {name}, and restart the empty nodes"
         ));
     }
 
@@ -229,8 +232,27 @@ pub(super) fn next_step(node: &Node, responses: &HelloResponses) -> Next {
     if let Some(cluster) = node.former_cluster {
         return decide_after_removal(cluster, responses);
     }
+
+    let is_empty = |hello: &peer::HelloResponse| hello.state() == State::Empty;
+    let all_empty = responses.values().all(|hello| hello.as_ref().is_some_and(is_empty));
+    if let Some(veto) = veto(node).filter(|_| all_empty) {
+        return Next::Wait(veto.to_owned());
+    }
+
     let me = node.registry.identity();
     decide(&me, &node.peers.seeds(), &node.options.initial_members, responses)
+}
+
+/// Returns why this node keeps all seeds from bootstrapping a cluster, if it does (F8).
+pub(super) fn veto(node: &Node) -> Option<&str> {
+    let is_restore = node.options.restoring.is_some() || node.sees_restore.load(Ordering::Relaxed);
+    node.options.bootstrap_veto.as_deref().filter(|_| !is_restore)
+}
+
+/// Returns the backup that this node or one of its seeds restores.
+fn backup_to_restore(node: &Node, responses: &HelloResponses) -> Option<BackupId> {
+    let of_seed = |hello: &peer::HelloResponse| BackupId::try_from(&*hello.restoring).ok();
+    node.options.restoring.or_else(|| responses.values().flatten().find_map(of_seed))
 }
 
 /// Joins or bootstraps a cluster. Returns as soon as this node belongs to one.
@@ -243,6 +265,8 @@ pub(crate) async fn search(node: &Node) {
         }
 
         let responses = node.greet_all().await;
+        let backup = backup_to_restore(node, &responses);
+        node.sees_restore.store(backup.is_some(), Ordering::Relaxed);
         let next = next_step(node, &responses);
         let all_empty = matches!(next, Next::Bootstrap(_)) && !node.peers.knows_member();
         // Members beyond the seeds get time to send a hello (F5).
@@ -253,10 +277,7 @@ pub(crate) async fn search(node: &Node) {
             Next::Bootstrap(members)
                 if empty_since.is_some_and(|since| since.elapsed() >= delay) =>
             {
-                let mut ids =
-                    responses.values().flatten().map(|hello| BackupId::try_from(&*hello.restoring));
-                create_cluster(node, members, node.options.restoring.or(ids.find_map(Result::ok)))
-                    .await
+                create_cluster(node, members, backup).await
             }
             Next::Bootstrap(_) => Err(format!(
                 "all nodes are empty; this node bootstraps a cluster unless a member of an \

@@ -120,7 +120,9 @@ impl Founding for MembershipService {
                     peer.contact.called(incarnation, caller.topology_version);
                     peer.set_address(&caller.address);
                 }
-                hello.knows_member = node.peers.knows_member() || node.former_cluster.is_some();
+                hello.knows_member = node.peers.knows_member()
+                    || node.former_cluster.is_some()
+                    || bootstrap::veto(node).is_some();
             }
         }
         Ok(Response::new(hello))

@@ -132,6 +132,13 @@ impl LastCheck {
     }
 }
 
+/// Returns whether the data directory has a record that another release wrote. Changes nothing.
+pub fn is_of_other_release(data: &Path) -> bool {
+    let text = sealed::read(&data.join(FILE)).ok().flatten();
+    let record = text.and_then(|text| serde_json::from_slice::<LastCheck>(&text).ok());
+    record.is_some_and(|record| record.release != RELEASE)
+}
+
 impl FileStamp {
     fn from_metadata(file: &fs::Metadata) -> Self {
         let ctime = (file.ctime(), file.ctime_nsec());

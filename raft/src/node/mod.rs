@@ -57,6 +57,7 @@ use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
 use crate::transport::report::ProgressReport;
 
+pub use last_check::is_of_other_release;
 pub(crate) use options::MemoryShare;
 pub use options::{Fatal, Options, World};
 
@@ -112,6 +113,8 @@ pub struct Node {
     pub(crate) is_asking: AtomicBool,
     /// Whether this process has finished a round of hellos, and so knows which others run.
     pub(crate) has_greeted: AtomicBool,
+    /// Whether this empty node has seen a seed that restores a backup, in its last round of hellos.
+    pub(crate) sees_restore: AtomicBool,
     /// Limits the concurrent scans of hashed collections, which hold a page from each group.
     pub(crate) scans: Semaphore,
     /// Like `scans`, for the operator and for the reads of the admin API.
@@ -165,6 +168,7 @@ impl Node {
             draining: AtomicBool::new(false),
             is_asking: AtomicBool::new(false),
             has_greeted: AtomicBool::new(false),
+            sees_restore: AtomicBool::new(false),
             scans: Semaphore::new(SCANS_MAX),
             admin_scans: Arc::new(Semaphore::new(SCANS_MAX)),
             reads: scheduler::ReadScheduler::new(available_parallelism().map_or(1, usize::from)),

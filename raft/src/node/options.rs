@@ -41,6 +41,8 @@ pub struct Options {
     pub initial_members: Vec<String>,
     /// The backup to bootstrap the cluster from. This node has the backup file.
     pub restoring: Option<BackupId>,
+    /// Why an empty directory must not become part of a new cluster, unless that is restored.
+    pub bootstrap_veto: Option<String>,
     /// Whether the node is a controller, which holds no replicas of data groups.
     pub controller: bool,
     /// The node's failure domain.

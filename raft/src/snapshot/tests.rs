@@ -113,6 +113,7 @@ impl Fixture {
             initial_members: Vec::new(),
             memory: runtime::memory::NodeMemory::default(),
             restoring: None,
+            bootstrap_veto: None,
             controller: false,
             zone: None,
             timers: TIMERS,

@@ -35,6 +35,8 @@ struct AuthInput<'r> {
     body: Bytes,
     /// The secret that this node generated, because the request has no hash of one.
     secret: Option<String>,
+    /// Whether this node knows that auth is enabled.
+    is_enabled: bool,
 }
 
 impl AuthInput<'_> {
@@ -47,6 +49,10 @@ impl AuthInput<'_> {
 pub(crate) async fn enable(request: Request<'_>) -> Result<Reply, HttpError> {
     change(request, |input| {
         let EnableAuth { hash, closed } = json::object_or_none(&input.body, r#"{"closed":true}"#)?;
+        let text = "enabling auth cannot be undone, so choose: `closed: true` rejects requests \
+                    without credentials, and `closed: false` gives everybody full access";
+        let unchanged = input.is_enabled.then_some(false);
+        let closed = closed.or(unchanged).ok_or_else(|| HttpError::bad_request(text))?;
         Ok(Change::Enable { hash: input.hash_or_new(hash), closed })
     })
     .await
@@ -193,8 +199,9 @@ async fn change(
     let call = request.call()?;
     let body = request.body(body::Kind::Json).await?;
     let head = request.head;
-    let mut input =
-        AuthInput { name: request.segment(3), method: &head.method, body, secret: None };
+    let is_enabled = request.state().auth_status().enabled;
+    let name = request.segment(3);
+    let mut input = AuthInput { name, method: &head.method, body, secret: None, is_enabled };
     let change = parse(&mut input)?;
 
     let guard = Arc::clone(&request.guard);

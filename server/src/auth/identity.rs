@@ -13,7 +13,7 @@ use api::service::{Consistency, ErrorCode};
 use axum::http::StatusCode;
 
 use super::credentials::Credentials;
-use super::principal::{Need, Principal};
+use super::principal::Principal;
 use crate::backend::Backend;
 use crate::http::error::HttpError;
 
@@ -41,18 +41,6 @@ impl Identity {
         let Some(auth) = auth else { return Ok(None) };
         let principal = Principal::identify(&self.credentials, &auth, service.cluster_time_ms())?;
         Ok(Some(&self.admitted.insert((auth, principal)).1))
-    }
-
-    /// Checks a request to a node that requires auth, but has no auth store to enforce. The error
-    /// is retryable, because the node may only be lagging behind the change that enabled auth.
-    pub(crate) fn admit_before_auth(&self, need: Need) -> Result<(), HttpError> {
-        if matches!(need, Need::Nothing | Need::Monitor) || self.credentials.operator().is_some() {
-            return Ok(());
-        }
-        let reason = "node.require_auth is set, and auth is not enabled on this node yet; \
-                      in a new cluster, run `rdbctl auth enable --closed`";
-        let error = Unavailable::NotReady { reason: reason.to_owned() };
-        Err(HttpError::from_service(&error.into(), false))
     }
 
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
@@ -97,6 +85,11 @@ impl Identity {
         let not_ready =
             |reason| Err(HttpError::from_service(&Unavailable::NotReady { reason }.into(), false));
         match enforcement {
+            // The client expects a cluster with auth, and this may be an empty one in its place.
+            Enforcement::Off if self.credentials.expects_auth() => {
+                let reason = "the request has a token, but auth is not enabled on this node yet";
+                not_ready(reason.to_owned())
+            }
             Enforcement::Off => Ok(None),
             // Other calls need a quorum of their group, and must outlast a lost meta group.
             Enforcement::On { may_be_old: true, .. } if read == Consistency::Stale => {
@@ -141,7 +134,8 @@ mod tests {
 
     fn admitted(auth: &Arc<AuthStore>, token: Option<&str>, subject: Option<Subject>) -> Identity {
         let (token, certificate) = (token.map(TokenHash::of), subject.map(Arc::new));
-        let credentials = Credentials { token, certificate, address: [127, 0, 0, 1].into() };
+        let anonymous = Credentials::anonymous([127, 0, 0, 1].into());
+        let credentials = Credentials { token, certificate, ..anonymous };
         let principal = Principal::identify(&credentials, auth, 0).unwrap();
         Identity { credentials, admitted: Some((Arc::clone(auth), principal)) }
     }

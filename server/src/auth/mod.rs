@@ -9,6 +9,7 @@
 //! * [`password`] checks the passwords of users.
 //! * [`code`] identifies the operator where there are no client certificates.
 
+pub(crate) mod before_auth;
 pub(crate) mod code;
 pub(crate) mod credentials;
 pub(crate) mod identity;

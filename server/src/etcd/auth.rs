@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::auth::{AuthStore, TokenHash};
+use api::auth::{AuthStore, Token, TokenHash};
 use api::limits::PASSWORD_BYTES_MAX;
 use api::service::ErrorCode;
 use api::wire::etcd::{AuthStatusResponse, AuthenticateRequest, AuthenticateResponse};
@@ -45,6 +45,11 @@ pub(super) fn status(store: &Store) -> Result<AuthStatusResponse, Error> {
 /// Returns the bearer token for a user's name and password, or for a token's name and secret.
 async fn log_in(store: &Store, request: AuthenticateRequest) -> Result<Option<String>, Error> {
     let AuthenticateRequest { name, password } = request;
+    // A client that is told that auth is disabled goes on without its token.
+    if Token::is_own_secret(password.as_bytes()) && auth_store(store)?.is_none() {
+        store.state.confirm_auth().await?;
+    }
+
     let stored = {
         let auth = auth_store(store)?;
         let auth = auth.ok_or_else(|| Error::new(Code::FailedPrecondition, NOT_ENABLED))?;
@@ -65,7 +70,7 @@ async fn log_in(store: &Store, request: AuthenticateRequest) -> Result<Option<St
 /// Returns the auth store, or `None` if auth is disabled.
 fn auth_store(store: &Store) -> Result<Option<Arc<AuthStore>>, Error> {
     // An operator's certificate would get an empty store from a node that is still catching up.
-    let identity = Identity::new(Credentials { certificate: None, ..store.credentials() });
+    let identity = Identity::new(Credentials::anonymous(store.credentials().address));
     Ok(identity.current_store(&*store.state.service)?)
 }
 

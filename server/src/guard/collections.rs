@@ -22,7 +22,7 @@ impl Guard {
         settings: Option<Settings>,
     ) -> Result<Created, HttpError> {
         let _timer = self.trace.call("collection", &name, Keys::Unknown);
-        let call = self.administer(call, &name)?;
+        let call = self.maintain(call, &name)?;
         self.state.service.create_collection(call, name, settings).await.map_err(write_error)
     }
 
@@ -175,7 +175,7 @@ impl Guard {
         revision: u64,
     ) -> Result<Revised, HttpError> {
         let _timer = self.trace.call("compact", &name, Keys::Unknown);
-        let call = self.administer(call, &name)?;
+        let call = self.maintain(call, &name)?;
         self.state.service.compact(call, name, revision).await.map_err(write_error)
     }
 
@@ -215,6 +215,13 @@ impl Guard {
     }
 
     fn administer(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
+        self.check_before_auth(Need::Admin)?;
+        self.maintain(call, collection)
+    }
+
+    /// Like [`Self::administer`], for the calls that applications make in their ordinary work. While
+    /// auth is disabled, a client's certificate is enough for those.
+    fn maintain(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
         self.checked(call, |principal| principal.may(Permission::Admin, collection, None))
     }
 }

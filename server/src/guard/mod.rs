@@ -25,14 +25,18 @@ mod watch;
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use api::auth::Enforcement;
 use api::auth::audit::Actor;
 use api::limits::TXN_RESULT_BYTES_MAX;
-use api::service::{Call, Consistency, ErrorCode, Tenant};
+use api::service::{Call, Consistency, ErrorCode, RequestError, Tenant};
+use axum::http::StatusCode;
 use runtime::account::Account;
 use runtime::budget::MemoryBudget;
 
 use crate::activity::Trace;
+use crate::auth::before_auth;
 use crate::auth::credentials::Credentials;
 use crate::auth::identity::Identity;
 use crate::auth::pool::Pool;
@@ -46,6 +50,9 @@ use crate::state::ServerState;
 
 pub(crate) use supervision::Supervision;
 pub(crate) use watch::{Guarded, StreamPermit};
+
+/// How long a request with a token waits to learn whether auth is enabled.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One request's access to the service. It counts against its principal's share of the requests.
 #[derive(Debug)]
@@ -80,7 +87,15 @@ impl Guard {
         trace: &Arc<Trace>,
     ) -> Result<Self, HttpError> {
         let address = credentials.address;
-        let guard = match Self::new(state, credentials, has_own_id, need, trace) {
+        let admitted = async {
+            // The token may be newer than this node's copy of the auth store.
+            let is_token_used = need != Need::Nothing && credentials.expects_auth();
+            if is_token_used && matches!(state.service.enforcement(), Enforcement::Off) {
+                Box::pin(state.confirm_auth()).await?;
+            }
+            Self::new(state, credentials, has_own_id, need, trace)
+        };
+        let guard = match admitted.await {
             Ok(guard) => guard,
             Err(error) => return Err(Box::pin(state.throttled(address, error)).await),
         };
@@ -118,9 +133,8 @@ impl Guard {
                 }
             })?;
             allowance = Allowance::begin(state.quotas.for_principal(principal, pool))?;
-        } else if state.options.require_auth {
-            // Auth cannot be disabled again, so later calls of the request need no such check.
-            identity.admit_before_auth(need)?;
+        } else {
+            state.admit_before_auth(&identity.credentials, need)?;
         }
         Ok(Self {
             state: Arc::clone(state),
@@ -178,7 +192,16 @@ impl Guard {
 
     /// Authorizes an admin call once its body has arrived, and attributes it to the principal.
     pub(crate) fn authorize(&self, call: Call, need: Need) -> Result<Call, HttpError> {
+        self.check_before_auth(need)?;
         self.checked(call, |principal| principal.meets(need))
+    }
+
+    /// Checks a call that needs more than its route. Passes if auth is enabled.
+    fn check_before_auth(&self, need: Need) -> Result<(), HttpError> {
+        match self.principal(Consistency::Linearizable)? {
+            Some(_) => Ok(()),
+            None => self.state.admit_before_auth(&self.identity.credentials, need),
+        }
     }
 
     /// Runs `check` on the current principal, and signs the call. Passes if auth is disabled.
@@ -219,6 +242,28 @@ impl Guard {
 }
 
 impl ServerState {
+    fn admit_before_auth(&self, credentials: &Credentials, need: Need) -> Result<(), HttpError> {
+        before_auth::admit(self.options.before_auth, credentials, need).map_err(|rejection| {
+            // A node without a cluster has a better reason to give.
+            let anonymous = Identity::new(Credentials::anonymous(credentials.address));
+            anonymous.current_store(&*self.service).err().unwrap_or(rejection)
+        })
+    }
+
+    /// Waits until the meta group has confirmed that auth is enabled, and this node has caught up.
+    /// Fails with 401 if auth is disabled, and with 503 if the meta group does not respond.
+    pub(crate) async fn confirm_auth(&self) -> Result<(), HttpError> {
+        match self.service.auth_store(Call::within(CONFIRM_TIMEOUT)).await {
+            Ok(_) => Ok(()),
+            Err(RequestError::AuthDisabled) => {
+                let text = "this token is unknown, because auth is not enabled in this cluster; \
+                            check that it is the right one and has its data, or send no token";
+                Err(HttpError::new(StatusCode::UNAUTHORIZED, ErrorCode::UnknownToken, text))
+            }
+            Err(failure) => Err(HttpError::from_service(&failure, false)),
+        }
+    }
+
     /// Delays an error of [`Guard::new`], if it is for an unknown token from `address`.
     async fn throttled(&self, address: IpAddr, error: HttpError) -> HttpError {
         match error.code {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::auth::{ANONYMOUS, EVERYTHING, Enforcement, Permission};
-use api::status::AuthStatus;
+use api::status::{AuthStatus, BeforeAuth};
 use tokio::time::sleep;
 
 use crate::state::ServerState;
@@ -15,8 +15,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 impl ServerState {
     /// Returns the state of access control on the client port.
     pub(crate) fn auth_status(&self) -> AuthStatus {
+        let policy = self.options.before_auth;
         let (enabled, is_open, may_be_old) = match self.service.enforcement() {
-            Enforcement::Off => (false, !self.options.require_auth, false),
+            Enforcement::Off => (false, policy == BeforeAuth::Everyone, false),
             Enforcement::Unknown => (false, false, false),
             Enforcement::Pending => (true, false, false),
             Enforcement::On { auth, may_be_old } => {
@@ -26,7 +27,8 @@ impl ServerState {
                 (true, is_open, may_be_old)
             }
         };
-        AuthStatus { enabled, open: is_open && self.is_exposed.load(Ordering::Relaxed), may_be_old }
+        let open = is_open && self.is_exposed.load(Ordering::Relaxed);
+        AuthStatus { enabled, open, may_be_old, before_auth: (!enabled).then_some(policy) }
     }
 
     /// Logs each auth warning when it first applies. Never returns.

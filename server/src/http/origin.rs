@@ -8,6 +8,8 @@
 //! `Access-Control-Allow-Credentials` is never sent, so a page cannot read with the browser's
 //! client certificate.
 
+use std::net::IpAddr;
+
 use api::service::ErrorCode;
 use api::wire::headers::{PROXY_HOST, PROXY_REQUEST};
 use axum::http::header::{
@@ -15,6 +17,7 @@ use axum::http::header::{
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
     ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN, VARY,
 };
+use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 
 use crate::http::error::HttpError;
@@ -110,6 +113,18 @@ impl Origin {
             response.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
         }
     }
+}
+
+/// Whether the request names a host that is neither `localhost` nor an address. A page can point
+/// such a name at loopback (DNS rebinding), and only a certificate would expose that.
+pub(crate) fn has_foreign_host<B>(caller: &Caller, request: &Request<B>) -> bool {
+    let Some(requested) = host(caller, request) else { return false };
+    let Ok(authority) = requested.parse::<Authority>() else { return true };
+
+    let name = authority.host();
+    let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    let top_level = name.rsplit('.').next().unwrap_or(name);
+    !is_address && !top_level.eq_ignore_ascii_case("localhost")
 }
 
 /// The host that the client requested. The gateway moves it from `Host` to its own header.

@@ -32,6 +32,8 @@ pub(crate) struct Caller {
     /// The subject of the peer's certificate.
     pub(crate) certificate: Option<Arc<Subject>>,
     pub(crate) address: IpAddr,
+    /// Whether the peer is on loopback, and is no browser that a foreign page may have led there.
+    pub(crate) is_local: bool,
     /// The listener's configuration, which verifies the certificates that the proxy forwards.
     pub(crate) tls: Option<Arc<Reloading<TlsConfig>>>,
 }
@@ -41,7 +43,8 @@ impl Caller {
     pub(crate) fn new(address: IpAddr, subject: Option<Subject>) -> Self {
         let certificate = subject.map(Arc::new);
         let is_proxy = certificate.as_ref().is_some_and(|subject| subject.role == ROLE_PROXY);
-        Self { is_proxy, certificate, address: address.to_canonical(), tls: None }
+        let address = address.to_canonical();
+        Self { is_proxy, certificate, address, is_local: address.is_loopback(), tls: None }
     }
 
     /// Returns whether the request opens the gateway's stream, which relays many clients' requests.

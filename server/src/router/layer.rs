@@ -20,7 +20,7 @@ use tower::{Layer, Service};
 
 use crate::http::context::{Listener, Rejected, RequestContext};
 use crate::http::header;
-use crate::http::origin::Origin;
+use crate::http::origin::{self, Origin};
 use crate::http::proxy::Caller;
 use crate::state::ServerState;
 
@@ -73,9 +73,14 @@ impl ContextLayer {
         let checked =
             header::check_transfer_coding(request.headers()).and(origin.check(request.method()));
         let over_limit = request.extensions().get().map(|Rejected(error)| error.clone());
+
+        // A plaintext etcd listener rejects every page, whatever its host.
+        let is_plain = !self.listener.is_tls && self.listener.etcd_store.is_none();
+        let may_be_rebound = is_plain && origin::has_foreign_host(&self.caller, request);
+        let is_local = self.caller.is_local && !may_be_rebound;
         RequestContext {
             rationed: request.extensions().get().cloned(),
-            caller: self.caller.clone(),
+            caller: Caller { is_local, ..self.caller.clone() },
             is_relayed: self.is_relayed,
             is_foreign: *origin == Origin::Foreign,
             rejection: checked.err().or(over_limit).map(Box::new),

@@ -305,15 +305,17 @@ async fn the_one_time_code_is_good_for_one_token() {
     let node = start_with(|options| options.admin_code_file = Some(file.clone())).await;
     let read = || std::fs::read_to_string(&file).unwrap().trim().to_owned();
     let enable = async |code: &str, token: &str| {
-        let body = json!({"hash": TokenHash::of(token)}).to_string();
+        let body = json!({"hash": TokenHash::of(token), "closed": false}).to_string();
         node.send("POST /v1/auth/enable", &[("rdb-admin-code", code)], body.as_ref()).await
     };
     assert_eq!(node.get("/v1/auth/roles").await.status_and_code(), (409, "rights_off"));
     assert_eq!(
-        node.send("POST /v1/auth/enable", &[], b"").await.status_and_code(),
+        node.send("POST /v1/auth/enable", &[], br#"{"closed":true}"#).await.status_and_code(),
         (401, "unauthenticated")
     );
     let code = read();
+    let without_choice = node.send("POST /v1/auth/enable", &[("rdb-admin-code", &code)], b"").await;
+    assert_eq!(without_choice.status_and_code(), (400, "bad_request"));
     for (code, token, status) in
         [("x", "a", 401), (&code, "a", 200), (&code, "a", 200), (&code, "b", 401)]
     {

@@ -9,6 +9,7 @@
 mod activity;
 mod auth;
 mod backups;
+mod before_auth;
 mod clock;
 mod cluster;
 mod command;

@@ -68,7 +68,7 @@ pub async fn enable_auth(testbed: &Testbed) -> Result<String, String> {
         Err(format!("{method} {path}: {last}"))
     };
     let rules = [ORDERED, HASHED].map(|name| json!({"collection": name, "allow": ["admin"]}));
-    change("POST", "/v1/auth/enable", json!({})).await?;
+    change("POST", "/v1/auth/enable", json!({"closed": false})).await?;
     change("PUT", "/v1/auth/roles/coordination", json!({"rules": rules})).await?;
     let created = change("POST", "/v1/auth/tokens", json!({"role": "coordination"})).await?;
     wire::text(&created.json(), "token")

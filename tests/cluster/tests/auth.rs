@@ -35,7 +35,7 @@ async fn status(client: &Client, path: &str) -> u16 {
 }
 
 /// Waits for a 401. Until then, the node must not serve the request.
-async fn wait_unauthorized(client: &Client) {
+pub(crate) async fn wait_unauthorized(client: &Client) {
     until("a 401", WAIT_MAX, async || {
         match status(client, &format!("{ROW}?consistency=stale")).await {
             401 => Ok(()),
@@ -204,7 +204,7 @@ async fn a_node_that_requires_auth_serves_only_the_operator_until_it_is_enabled(
     cluster.nodes[0].command.push("--node-require-auth=true".to_owned());
     let node = cluster.node(0);
     node.start_ready(WAIT_MAX).await;
-    for client in [&node.client, &at(&cluster, node, "rdb_guess")] {
+    for client in [&node.client, &at(&cluster, node, "guess")] {
         for path in [ROW, "/v1/collections", "/v1/auth/tokens"] {
             let response = client.page(path).await.unwrap();
             assert_eq!(response.header("rdb-error"), "not_ready", "{path}");

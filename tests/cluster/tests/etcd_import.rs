@@ -246,6 +246,8 @@ async fn a_source_may_need_a_certificate_or_a_password() {
     let trusting = format!("{secure} --etcd-cacert etcd-ca.crt");
     import(&cluster, &trusting).fails(4, "--etcd-cert");
     let with_certificate = format!("{trusting} --etcd-cert root.crt --etcd-key root.key one");
+    import(&cluster, &with_certificate).fails(2, "--allow-open");
+    let with_certificate = format!("{with_certificate} --allow-open");
     assert!(import(&cluster, &with_certificate).ok().starts_with("imported 1 rows and 1 leases"));
 
     import(&cluster, &plain).fails(7, "--etcd-user");
@@ -257,10 +259,10 @@ async fn a_source_may_need_a_certificate_or_a_password() {
         format!("RDBCTL_ETCD_PASSWORD='pass word' {as_root} two"),
         format!("{save} && rdbctl import auth.db --into saved"),
     ] {
-        let imported = cluster.shell(&line);
-        assert!(imported.err.contains("etcd's access control"), "{}", imported.err);
-        imported.ok();
+        cluster.shell(&line).fails(2, "rdbctl auth enable --closed");
+        cluster.shell(&format!("{line} --allow-open")).ok();
     }
-    cluster.shell(&format!("{as_root} --etcd-password-file <(echo pass word) --into three")).ok();
+    let from_file = "--etcd-password-file <(echo pass word) --allow-open";
+    cluster.shell(&format!("{as_root} {from_file} --into three")).ok();
     assert_eq!(cluster.shell("rdbctl export one two three").ok().lines().count(), 3);
 }

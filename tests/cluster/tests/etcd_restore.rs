@@ -6,6 +6,7 @@ use tests::deadline::until;
 use tests::etcd::Etcd;
 use tests::{Cluster, Options};
 
+use crate::auth::wait_unauthorized;
 use crate::etcd_import::{Store, etcdctl};
 use crate::etcd_snapshots::save;
 
@@ -69,8 +70,8 @@ async fn a_snapshot_comes_back_with_its_leases_above_the_lost_revisions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_with_auth_is_restored_only_into_a_closed_cluster() {
-    let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+async fn a_snapshot_with_auth_closes_every_node_of_the_restored_cluster() {
+    let cluster = Cluster::start_with(Options::default().nodes(3).groups(1)).await;
     let etcd = Etcd::start();
     Store::of_etcd(&etcd).put("secret", "1", 0).await;
     let ctl = etcdctl(etcd.url());
@@ -78,21 +79,23 @@ async fn a_snapshot_with_auth_is_restored_only_into_a_closed_cluster() {
     cluster.shell(&format!("{ctl} --user root:word snapshot save night.db")).ok();
 
     wipe(&cluster);
-    cluster.shell(&format!("{RESTORE} night.db")).fails(2, "node.require_auth");
-    let closed = "night.db --node-require-auth --etcd-listen=kube=localhost:1 --etcd-optional";
-    cluster.shell(&format!("{RESTORE} {closed}")).fails(2, "--into");
+    let elsewhere = "night.db --etcd-listen=kube=localhost:1 --etcd-optional";
+    cluster.shell(&format!("{RESTORE} {elsewhere}")).fails(2, "--into");
 
-    cluster.nodes[0].command.push("--node-require-auth".to_owned());
-    restore(&cluster, "night.db --node-require-auth --into kube").await;
-    assert!(cluster.operator().kv("kube").get("secret").await.unwrap().is_some());
-    cluster.shell("rdbctl get kube secret --timeout 1s").fails(5, "node.require_auth");
+    let token = cluster.shell(&format!("{RESTORE} night.db")).ok();
+    cluster.node(0).start_ready(WAIT_MAX).await;
+    for node in &cluster.nodes {
+        wait_unauthorized(&node.client).await;
+    }
 
     // A snapshot of rdb records its auth too, in a way that leaves a restored etcd open.
-    let token = cluster.operator().enable_auth(true, None).await.unwrap().token;
     let ctl =
         format!("{} --cacert {}", etcdctl(cluster.node(0).client.base()), cluster.ca.display());
-    cluster.shell(&format!("{ctl} --user admin:{token} snapshot save own.db")).ok();
-    cluster.shell(&format!("{RESTORE} own.db")).fails(2, "node.require_auth");
+    cluster.shell(&format!("{ctl} --user admin:{} snapshot save own.db", token.trim())).ok();
+    wipe(&cluster);
+    restore(&cluster, "own.db").await;
+    wait_unauthorized(&cluster.node(1).client).await;
+    assert!(cluster.operator().kv("etcd").get("secret").await.unwrap().is_some());
     Store::of_etcd(&Etcd::restore(&cluster.root().join("own.db"))).put("open", "1", 0).await;
 }
 

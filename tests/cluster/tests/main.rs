@@ -4,6 +4,8 @@
 //! expected behavior.
 
 #[cfg(test)]
+mod access;
+#[cfg(test)]
 mod auth;
 #[cfg(test)]
 mod backup;

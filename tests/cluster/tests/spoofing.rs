@@ -103,11 +103,12 @@ async fn proxy_does_not_forward_spoofed_client_headers() {
     for head in &heads {
         for (name, _) in SPOOFED.map(|(name, value)| (name.to_lowercase(), value)) {
             let left = values(head, &name);
-            let ours =
-                ["rdb-proxy-request", "rdb-proxy-repeat", "x-forwarded-for"].contains(&&*name);
+            let ours = ["rdb-proxy-request", "rdb-proxy-repeat", "x-forwarded-for", "forwarded"]
+                .contains(&&*name);
             assert!(ours || left.is_empty() || IGNORED.contains(&&*name), "{left:?} in {head}");
         }
         assert_eq!(values(head, "x-forwarded-for"), ["127.0.0.1"], "{head}");
+        assert_eq!(values(head, "forwarded"), ["for=unknown"], "{head}");
         let [name] = values(head, "rdb-proxy-request")[..] else { panic!("{head}") };
         let (sent_at, unique) = name.split_once('-').unwrap();
         assert!((start..=now_ms()).contains(&sent_at.parse().unwrap()), "{name}");
@@ -137,7 +138,8 @@ async fn sent(base: &str, ca: &std::path::Path, name: &str, body: &str) -> tests
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_cannot_impersonate_the_proxy() {
-    let cluster = Cluster::start().await;
+    let cluster =
+        Cluster::start_with(tests::Options::default().set("node.open_access", "true")).await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let node = cluster.node(0);
     for (key, base) in [("direct", node.client.base()), ("proxied", &proxy.base)] {

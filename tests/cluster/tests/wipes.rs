@@ -1,6 +1,7 @@
 //! Tests that a node that lost its data directory rejoins, and never bootstraps a second cluster.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Removed, WarningCode};
@@ -197,4 +198,49 @@ async fn the_wiped_first_node_of_a_grown_cluster_rejoins_though_it_is_its_only_s
     assert_eq!(cluster.voters(1).await.len(), 3);
     load.finish().await.verify(&cluster.clients()).await;
     grown.verify(&cluster.clients()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_directories_become_a_new_cluster_only_when_all_records_are_deleted() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(3)).await;
+    let records = cluster.directory().join("records");
+    let files = || Vec::from_iter(fs::read_dir(&records).unwrap().map(|it| it.unwrap().path()));
+    let is_done = |file: &PathBuf| file.extension().unwrap() == "txt";
+    until("the records", READY_MAX, async || {
+        (files().into_iter().filter(is_done).count() == 3).then_some(()).ok_or(String::new())
+    })
+    .await;
+    cluster.kill_all();
+    cluster.nodes.iter().for_each(Node::wipe);
+
+    // The node that would bootstrap is not the one that remembers.
+    let last = cluster.node(2);
+    let is_of_last = |file: &PathBuf| file.to_str().unwrap().contains(&last.name);
+    let (kept, deleted): (Vec<_>, Vec<_>) = files().into_iter().partition(is_of_last);
+    deleted.iter().for_each(|file| fs::remove_file(file).unwrap());
+    cluster.nodes.iter().for_each(Node::start);
+    last.wait_reason(&[&cluster.cluster_id, kept[0].to_str().unwrap()], READY_MAX).await;
+    assert_no_bootstrap(&cluster.nodes).await;
+
+    last.kill();
+    fs::remove_file(&kept[0]).unwrap();
+    last.start_ready(READY_MAX).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_working_directory_does_not_bootstrap_a_cluster() {
+    let mut cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    cluster.kill_all();
+    let config = cluster.directory().join("node-0.toml");
+    let run_until = |folder: &str, variables: &str, words: &str| {
+        let node = format!("rdb node --config {} --node-data-dir data", config.display());
+        cluster.shell(&format!(
+            "mkdir {folder} && cd {folder} && {{ {variables} {node} >log 2>&1 & }}; trap 'kill $!; \
+             wait' EXIT; until {words}; do sleep 0.1; done"
+        ))
+    };
+
+    run_until("first", "", "ls ~/.local/state/rdb/records/*.txt").ok();
+    run_until("second", "", "grep -q 'this node belonged to.*first/data' log").ok();
+    run_until("third", "XDG_STATE_HOME=/dev/null", "grep -q 'absolute path' log").ok();
 }

@@ -349,6 +349,7 @@ impl SimNode {
             rejoin: false,
             initial_members: Vec::new(),
             restoring: None,
+            bootstrap_veto: None,
             controller: false,
             zone: self.zone().map(|zone| zone.parse().expect("plans have valid zones")),
             groups: settings.groups,

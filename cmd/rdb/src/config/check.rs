@@ -3,6 +3,7 @@
 //! There is no other way to build one. Validation reports all errors, not only the first.
 //! [`files`] reads the disk, and everything else is pure.
 
+mod access;
 mod backup;
 mod checker;
 mod memory;
@@ -70,7 +71,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         watches_max: memory::watches_max(check, &memory),
         drain_notice,
         allowed_origins,
-        require_auth: check.is_on(&setting::NODE_REQUIRE_AUTH),
+        before_auth: access::before_auth(check),
         backup_recipients: backup::recipients(check).iter().map(ToString::to_string).collect(),
         is_unoptimized: cli::optimization::IS_OFF,
         has_client_only_ca: peer.tls.client_only_ca.is_some(),
@@ -104,6 +105,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         rejoin: check.is_on(&setting::NODE_REJOIN),
         initial_members,
         restoring: None,
+        bootstrap_veto: None,
         controller: check.is_on(&setting::NODE_CONTROLLER),
         zone,
         etcd_stores: etcd.listeners.iter().map(|listener| listener.collection.clone()).collect(),

@@ -21,6 +21,8 @@ pub struct Flags {
     pub file: Option<PathBuf>,
     /// The unparsed values, by flag name.
     pub given: BTreeMap<String, String>,
+    /// Whether the variables of the systemd unit apply too, if it runs a node with that file.
+    pub as_service: bool,
 }
 
 impl Args for Flags {

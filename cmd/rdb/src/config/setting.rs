@@ -50,8 +50,11 @@ settings! {
     NODE_DATA_DIR: "node" "data_dir", Kind::Path, Some("rdb-data"), "",
         "Directory for the log, state and snapshots. Each node needs its own.";
     NODE_REQUIRE_AUTH: "node" "require_auth", Kind::Switch, Some("false"), "",
-        "Until auth is enabled, serve only probes, monitoring and the operator's certificate. This \
-         keeps a new or restored cluster closed from its start.";
+        "Until auth is enabled, serve only probes, monitoring and the operator's certificate, even \
+         on loopback. This overrides node.open_access.";
+    NODE_OPEN_ACCESS: "node" "open_access", Kind::Switch, None, "false",
+        "Until auth is enabled, give every client full access. Otherwise a client must be on \
+         loopback, or have a certificate. Set it on all nodes or on none.";
     NODE_STAY_DOWN: "node" "stay_down", Kind::Switch, Some("false"), "",
         "Instead of exiting with code 20 to 23, keep running without serving until stopped. This \
          prevents restart loops in containers, which are restarted whatever the exit code.";
@@ -67,8 +70,8 @@ settings! {
          over the zones. Set it on all nodes or on none.";
 
     HTTPS_LISTEN: "https" "listen", Kind::Address, Some("127.0.0.1:8080"), "",
-        "Address to listen on for clients. Until you run `rdbctl auth enable`, anyone who can \
-         connect has full access.";
+        "Address to listen on for clients. Clients on other machines need auth, a certificate or \
+         node.open_access.";
     HTTPS_ALSO_LISTEN: "https" "also_listen", Kind::Address, None, "127.0.0.1:8081",
         "Second address that serves the same routes, for clients that expect gRPC and HTTP on \
          separate ports.";

@@ -25,6 +25,9 @@ pub const FORMAT_GROWN: u32 = 2;
 
 const MARKER: &str = "made-by-rdb-dev.json";
 
+/// The folder in which the nodes record that they belong to a cluster.
+pub(crate) const RECORDS_FOLDER: &str = "records";
+
 /// The options of the run that created the cluster, and the nodes that were added since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
@@ -100,6 +103,7 @@ impl Marker {
         let running = nodes.iter().filter_map(|node| process::holder(&node.data));
         fail_if_running(running, root, "--fresh cannot wipe data that is in use")?;
         disk::file::remove_if_present(&plan::report_file(root))?;
+        disk::file::remove_folder(&root.join(RECORDS_FOLDER))?;
         for node in &nodes {
             match fs::remove_dir_all(&node.data) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -112,6 +116,11 @@ impl Marker {
         output::progress(format_args!("wiped the old cluster in {}", root.display()));
         Ok(())
     }
+}
+
+/// Returns the directory of `rdb dev` that a node's data directory is in, if there is one.
+pub(crate) fn root_of(data: &Path) -> Option<&Path> {
+    data.parent().filter(|root| root.join(MARKER).exists())
 }
 
 /// Waits for the lock that guards loading, changing and storing the marker. `rdb dev` and any

@@ -19,7 +19,7 @@ pub(super) fn verify(source: &Source, store: &str) -> Result<Conversion<File>, F
     let report = |keys| progress.count(|| format!("verified {keys} keys"));
     let conversion = Conversion::open(plain_file(source)?, store, SystemClock.wall_ms(), report);
 
-    conversion.map_err(|error| {
+    let mut conversion = conversion.map_err(|error| {
         let advice = match error {
             SnapshotError::Io(_) => "the snapshot may be intact, so try again",
             SnapshotError::Damaged(_) => "use another snapshot",
@@ -27,25 +27,17 @@ pub(super) fn verify(source: &Source, store: &str) -> Result<Conversion<File>, F
             SnapshotError::Changed => "stop that etcd, or use `etcdctl snapshot save`",
         };
         Failure::refused(format!("cannot restore the etcd snapshot {source}: {error}; {advice}"))
-    })
+    })?;
+
+    // etcd's users and roles are not restored, so the operator must grant access again.
+    if conversion.snapshot.has_auth {
+        conversion.manifest.close();
+    }
+    Ok(conversion)
 }
 
-/// Fails if the store would be open to more clients than in etcd, or if its clients would find an
-/// empty one. `into` is the value of `--into`.
-pub(super) fn check_node(
-    config: &Config,
-    conversion: &Conversion<File>,
-    into: Option<&str>,
-) -> Result<(), Failure> {
-    if conversion.snapshot.has_auth && !config.server.require_auth {
-        return Err(Failure::usage(
-            "the etcd snapshot had auth enabled, and its users and roles are not restored, so \
-             anyone could read its keys\n\
-             hint: set node.require_auth on every node; after the restore, run `rdbctl auth enable \
-             --closed`, and create the roles",
-        ));
-    }
-
+/// Fails if the store's clients would find an empty one. `into` is the value of `--into`.
+pub(super) fn check_node(config: &Config, into: Option<&str>) -> Result<(), Failure> {
     let stores = &config.node.etcd_stores;
     if into.is_none() && !stores.is_empty() && !stores.iter().any(|name| name == DEFAULT_STORE) {
         return Err(Failure::usage(format!(

@@ -3,19 +3,17 @@
 
 mod audit;
 mod cert;
+mod enable;
 mod role;
 mod token;
 mod user;
 
-use std::path::PathBuf;
-
 use clap::Subcommand;
+use client::Error;
 use client::auth::{Changed, NewToken};
-use client::{Client, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::connect::secret;
 use crate::context::Connection;
 use crate::error::{CommandError, RequestKind};
 use crate::flags::OutputFormat;
@@ -29,28 +27,7 @@ use crate::table::escape_field;
   rdbctl auth role put app --on users --allow read,write
   rdbctl auth token create --role app --ttl 30d")]
 pub(super) enum AuthCommand {
-    /// Enable access control and print an administrator token. Requires the operator's certificate
-    /// or a node's admin code.
-    #[command(after_help = "Examples:
-  rdbctl auth enable --closed --cert admin.crt --key admin.key
-  rdbctl auth enable -e http://localhost:8080 --code-file rdb-data/admin-code
-
-Without --closed, requests without a token keep their access until you run
-`rdbctl auth role put anonymous --allow none`. Running `auth enable` again creates another
-token, which is how to replace a lost one.")]
-    Enable {
-        /// Also remove all permissions from requests without a token.
-        #[arg(long)]
-        closed: bool,
-        /// Authenticate with the admin-code file from an endpoint's data directory, for a node that
-        /// does not verify client certificates.
-        #[arg(long, value_name = "FILE")]
-        code_file: Option<PathBuf>,
-        /// Change nothing if auth is already enabled, and leave no token behind. This suits
-        /// deployment scripts that have the operator's certificate.
-        #[arg(long, conflicts_with = "code_file")]
-        if_needed: bool,
-    },
+    Enable(enable::EnableArgs),
     #[command(subcommand)]
     Role(role::RoleCommand),
     #[command(subcommand)]
@@ -69,20 +46,7 @@ pub(super) async fn run(
     let client = &connection.client;
     let format = connection.format();
     match command {
-        AuthCommand::Enable { closed, if_needed: true, .. } => {
-            let note = enable_if_needed(client, *closed).await.map_err(change_error)?;
-            Ok(Output { note: Some(note.to_owned()), ..Output::default() })
-        }
-        AuthCommand::Enable { closed, code_file, .. } => {
-            let hint = "set --code-file to the admin-code file in an endpoint's data directory";
-            let code = code_file.as_deref().map(|path| secret(path, hint)).transpose()?;
-            let made = client.enable_auth(*closed, code.as_deref()).await.map_err(change_error)?;
-            let open = "\nrequests without a token keep the permissions of the role anonymous; \
-                        `rdbctl auth role put anonymous --allow none` removes them";
-            let (text, note) = new_token(&made, format);
-            let note = format!("auth is enabled; {note}{}", if *closed { "" } else { open });
-            Ok(Output { text, note: Some(note), ..Output::default() })
-        }
+        AuthCommand::Enable(args) => enable::run(client, args, format).await,
         AuthCommand::Role(command) => role::run(client, command, format).await.map(Output::from),
         AuthCommand::Token(command) => token::run(client, command, format).await,
         AuthCommand::User(command) => user::run(client, command, format).await.map(Output::from),
@@ -90,19 +54,6 @@ pub(super) async fn run(
         AuthCommand::Audit(args) => {
             audit::run(client, args, connection.format_or(OutputFormat::Ndjson)).await
         }
-    }
-}
-
-/// Enables auth unless it is enabled, and returns a note that says which was the case.
-async fn enable_if_needed(client: &Client, closed: bool) -> Result<&'static str, Error> {
-    match client.roles().await {
-        Ok(_) => Ok("auth is already enabled"),
-        Err(error) if error.code() == Some("rights_off") => {
-            let unused = client.enable_auth(closed, None).await?;
-            client.revoke_token(unused.id).await?;
-            Ok("auth is enabled")
-        }
-        Err(error) => Err(error),
     }
 }
 

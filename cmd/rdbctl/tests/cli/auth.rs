@@ -19,8 +19,9 @@ fn auth_is_enabled_and_permissions_are_granted_and_revoked() {
         String::from_utf8(if code == 0 { output.stdout } else { output.stderr }).unwrap()
     };
     let json = |text: String| serde_json::from_str::<Value>(&text).unwrap();
-    assert!(run("", "auth enable", 7).contains("one-time code"));
-    let made = json(run("", "auth enable --code-file admin-code -o json", 0));
+    assert!(run("", "auth enable --code-file admin-code", 2).contains("--keep-anonymous"));
+    assert!(run("", "auth enable --closed", 7).contains("one-time code"));
+    let made = json(run("", "auth enable --keep-anonymous --code-file admin-code -o json", 0));
     let admin = made["token"].as_str().unwrap();
     run("", "put c a/n 1", 0);
     run(admin, "auth role put anonymous --allow none", 0);

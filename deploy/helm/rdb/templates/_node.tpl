@@ -13,6 +13,7 @@ would restart every pod.
 - {name: RDB_NODE_DATA_DIR, value: /var/lib/rdb}
 - {name: RDB_NODE_REJOIN, value: "true"}
 - {name: RDB_NODE_REQUIRE_AUTH, value: "{{ .Values.auth.enabled }}"}
+- {name: RDB_NODE_OPEN_ACCESS, value: "{{ not .Values.auth.enabled }}"}
 - {name: RDB_HTTPS_LISTEN, value: "{{ $address }}:8080"}
 - {name: RDB_HTTPS_CERT, value: /etc/rdb/tls/node.crt}
 - {name: RDB_HTTPS_KEY, value: /etc/rdb/tls/node.key}

@@ -4,6 +4,9 @@
 {{- if not .Values.image.repository }}
 {{- fail "set image.repository to an image built from deploy/Dockerfile" }}
 {{- end }}
+{{- if not (kindIs "bool" .Values.auth.enabled) }}
+{{- fail "set auth.enabled: true requires credentials, and cannot be undone; false gives everybody who can reach the pods full access, as in a cluster that was installed without this value" }}
+{{- end }}
 {{- if and (kindIs "float64" .Values.image.tag) (ge (float64 .Values.image.tag) 1e15) }}
 {{- fail "YAML has read image.tag as a number, and lost some of it: put it in quotes" }}
 {{- end }}
@@ -82,7 +85,7 @@
 {{- $ports = append $ports (int .port) }}
 {{- end }}
 {{- $reserved := dict
-  "node" (list "name" "data_dir" "require_auth")
+  "node" (list "name" "data_dir" "require_auth" "open_access")
   "https" (list "listen" "plain")
   "etcd" (list "listen")
   "peer" (list "listen" "advertise" "seeds" "seeds_file")

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct EnableAuth {
     /// The hash of a secret of your own. Without it, the node generates the secret.
     pub(super) hash: Option<TokenHash>,
-    /// Whether to also remove every permission from `anonymous`.
-    #[serde(default)]
-    pub(super) closed: bool,
+    /// Whether to also remove every permission from `anonymous`. It is required unless auth is
+    /// enabled already, and is then false by default.
+    pub(super) closed: Option<bool>,
 }
 
 /// A request to create a token.

@@ -159,7 +159,7 @@ fn write_memory(page: &mut Exposition, memory: &NodeMemory) {
 }
 
 fn write_auth(page: &mut Exposition, state: &ServerState) {
-    let AuthStatus { enabled, open, may_be_old } = state.auth_status();
+    let AuthStatus { enabled, open, may_be_old, .. } = state.auth_status();
     page.family(&metric::AUTH_ENABLED).sample(&[], u8::from(enabled));
     page.family(&metric::AUTH_OPEN).sample(&[], u8::from(open));
     page.family(&metric::AUTH_OLD).sample(&[], u8::from(may_be_old));

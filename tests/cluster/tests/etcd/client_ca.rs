@@ -44,7 +44,8 @@ async fn a_client_only_ca_identifies_clients_and_never_an_operator() {
             for base in [cluster.node(0).client.base(), &proxy.base] {
                 let client = connect(base, &pair);
                 wait_for_put(&client, 200).await;
-                let enable = client.request("POST", "/v1/auth/enable", "{}").await.unwrap();
+                let enable =
+                    client.request("POST", "/v1/auth/enable", r#"{"closed":false}"#).await.unwrap();
                 assert_eq!(enable.status, 403, "{role:?} at {base}");
             }
         }

@@ -163,7 +163,7 @@ async fn a_rate_limit_delays_the_messages_of_a_stream() {
     let link = connect(&cluster, cluster.node(0).client.base()).await;
     let mut watches = link.open("Watch", &create(), &[]).await;
     let mut renewals = link.open("LeaseKeepAlive", &json!({"ID": 1}), &[]).await;
-    for command in ["enable", "role put anonymous --requests-per-second 20"] {
+    for command in ["enable --keep-anonymous", "role put anonymous --requests-per-second 20"] {
         auth(&cluster, command);
     }
     for _ in 0..30 {
@@ -180,7 +180,7 @@ async fn a_rate_limit_delays_the_messages_of_a_stream() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_role_leaves_streams_through_the_proxy_to_other_roles() {
     let cluster = Cluster::start_with(one_node().set("limits.connections_max", "64")).await;
-    auth(&cluster, "enable");
+    auth(&cluster, "enable --keep-anonymous");
     auth(&cluster, "role put anonymous --queue-percent 50");
     let token = auth(&cluster, "token create --role admin");
     let other_role = [("token", token.trim())];

@@ -31,6 +31,7 @@ use crate::exit::Exit;
 use crate::flags::GlobalFlags;
 use crate::input::EscapeFlag;
 use crate::output::{self, Output};
+use crate::protection::AllowOpenFlag;
 use crate::row_writer::{RowWriter, WINDOW_ROWS_MAX};
 use crate::signals::until_interrupted;
 use crate::table::escape_field;
@@ -79,6 +80,8 @@ pub(in crate::commands) struct RestoreArgs {
     dry_run: bool,
     #[command(flatten)]
     bump: BumpFlag,
+    #[command(flatten)]
+    allow_open: AllowOpenFlag,
     #[command(flatten)]
     source: SourceArgs,
 }
@@ -145,6 +148,9 @@ impl<'a> CollectionRestore<'a> {
         let saved = SavedCollection::find(args, prefix, global.verbosity()).await?;
 
         let existing = check_target(&client, target, args).await?;
+        if saved.was_protected() {
+            args.allow_open.check(global, &client, target).await?;
+        }
         if let Some(layout) = existing {
             warn_of_other_layout(target, layout, saved.settings.layout);
         }

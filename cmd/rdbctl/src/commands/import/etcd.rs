@@ -31,16 +31,13 @@ use crate::exit::Exit;
 use crate::flags::{GlobalFlags, OutputFormat};
 use crate::input::STDIN;
 use crate::output::{self, Output};
+use crate::protection::AllowOpenFlag;
 use crate::signals::until_interrupted;
 use crate::value::duration;
 use dump::Dump;
 use inventory::Inventory;
 use server::Server;
 use snapshot::SnapshotFile;
-
-const NOT_PROTECTED: &str = "warning: etcd's access control (users, roles and certificates) is \
-    not copied; anyone who reaches this cluster can read the keys, unless it denies anonymous \
-    access, as after `rdbctl auth enable --closed`";
 
 const NOT_BUMPED: &str = "note: revisions continue where the snapshot ends. If etcd was written \
     after it, running clients would miss changes, so pass --bump-revision, or use `rdb restore`";
@@ -76,6 +73,8 @@ pub(super) struct EtcdFlags {
     lease_ttl: Option<Duration>,
     #[command(flatten)]
     pub(super) bump: BumpFlag,
+    #[command(flatten)]
+    allow_open: AllowOpenFlag,
 }
 
 /// Where the keys come from.
@@ -161,6 +160,9 @@ async fn migrate(
             },
             Ok(client) => {
                 BulkLoad::new(client, &collection, "import").check().await?;
+                if source.is_protected(&args.etcd) {
+                    args.etcd.allow_open.check(global, client, &collection).await?;
+                }
                 Some(client.limits().await.map_err(read_error)?.value_bytes_max)
             }
             Err(failure) => return Err(failure.clone()),
@@ -171,9 +173,6 @@ async fn migrate(
         Ok((source, limit.unwrap_or(VALUE_BYTES_HARD_MAX).max(ETCD_REQUEST_BYTES_MAX)))
     });
     let (source, limit) = Box::pin(opened).await.map_err(nothing_written)?;
-    if source.is_protected(&args.etcd) {
-        progress.note(NOT_PROTECTED);
-    }
     let bump = args.etcd.bump.bump_revision;
     if bump.is_none() && matches!(source, EtcdSource::Snapshot(_)) {
         progress.note(NOT_BUMPED);

@@ -6,7 +6,7 @@ It puts back the sections that Helm drops: those that a values file leaves empty
 */}}
 {{- define "rdb.defaults" }}
 affinity: {}
-auth: {enabled: false}
+auth: {}
 backup: {every: 1h, keepLast: 24, keepDaily: 14, recipients: []}
 clusterSettings: {}
 commonAnnotations: {}

@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use api::auth::{ANONYMOUS, Permission, Role};
 use api::backup::Manifest;
 use api::collection::Settings;
 use api::moves::{MovedRow, Part};
@@ -96,6 +97,13 @@ impl SavedCollection {
         let settings = reader.extension.and_then(|added| added.settings.get(&name).copied());
         let selector = RowSelector { collection, prefix };
         Ok(Self { source, settings: settings.unwrap_or_default(), manifest, name, selector })
+    }
+
+    /// Whether reading some of the selected rows needed credentials when the backup was taken.
+    pub(super) fn was_protected(&self) -> bool {
+        let reads_all =
+            |role: &Role| role.allows(Permission::Read, &self.name, &self.selector.prefix);
+        self.manifest.switch.is_some() && !self.manifest.roles.get(ANONYMOUS).is_some_and(reads_all)
     }
 
     /// Verifies the whole backup, and calls `check` with each selected row that has no lease.
