@@ -26,7 +26,7 @@ async fn a_cut_off_node_fails_only_the_probe_that_requires_a_majority() {
 #[tokio::test]
 async fn a_stalled_node_closes_an_old_connection_after_responding() {
     let node = start().await;
-    let request = b"GET /livez HTTP/1.1\r\nHost: rdb\r\n\r\n";
+    let request = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let mut socket = node.connect().await;
     socket.write_all(request).await.unwrap();
     read_until(&mut socket, "\r\n\r\nok").await;
