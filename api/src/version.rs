@@ -22,7 +22,10 @@ pub const PREVIOUS_RELEASE: &str = "0.6.0";
 /// peer that does not support it counts as absent.
 pub const MINIMUM: u32 = 6;
 
-const LATEST: u32 = 6;
+/// From this version on, a drop raises the versions of all shards above those of its collection.
+pub const VERSION_FLOOR: u32 = 7;
+
+const LATEST: u32 = 7;
 
 /// Returns the highest version that this build supports.
 pub fn latest() -> u32 {

@@ -33,6 +33,7 @@ use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
 use raft::request::router::Router;
+use state::meta::drops::DropStep;
 
 /// How many collections are fenced together. Their entries share syncs, and so do their reports.
 const FENCE_BATCH: usize = 64;
@@ -102,21 +103,14 @@ impl Reconciler<'_> {
         Ok(Step::Again)
     }
 
-    /// Fences the next collections that are being dropped, and reports them to the meta group.
+    /// Takes the next step for the collections that are being dropped.
     async fn fence(&self) -> StepResult {
         let view = self.cluster.meta()?;
-        let group = self.group.gid;
-        let mut unfenced = view.unfenced(group);
-        unfenced.truncate(FENCE_BATCH);
-        let mut missing = Vec::new();
-        for &(collection, config) in &unfenced {
-            if self.group.read(|state| state.fence(collection))?.is_none() {
-                missing.push(Content::Fence { collection, config });
-            }
+        let next = self.group.read(|state| view.drop_step(self.group.gid, state, FENCE_BATCH))?;
+        match next {
+            DropStep::Propose(entries) => self.propose_all(entries).await.map(|()| Step::Again),
+            DropStep::Report(operations) => self.report(operations).await.map(Step::after),
         }
-        self.propose_all(missing).await?;
-        let fenced = |(collection, _)| MetaOperation::AckFence { collection, group };
-        self.report(unfenced.into_iter().map(fenced).collect()).await.map(Step::after)
     }
 
     /// Deletes some rows of the next dropped collections, and reports those that are now empty.

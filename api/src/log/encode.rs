@@ -7,7 +7,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Malformed, Reader, put_bytes, put_counted};
-use crate::{ClusterId, CollectionId, Epoch, GroupId, Incarnation, NodeId, ShardId, ShardSet};
+use crate::{
+    ClusterId, CollectionId, ConfigVersion, Epoch, GroupId, Incarnation, NodeId, ShardId, ShardSet,
+};
 
 /// A type with a binary encoding.
 pub trait Encode: Sized {
@@ -107,6 +109,7 @@ encode_with! {
     ShardId: |id, to| to.put_u16(id.0), |reader| reader.u16("shard").map(Self);
     ShardSet: |shards, to| shards.encode(to), |reader| Self::decode(reader);
     CollectionId: |id, to| to.put_u32(id.0), |reader| reader.u32("collection").map(Self);
+    ConfigVersion: |id, to| to.put_u64(id.0), |reader| reader.u64("config").map(Self);
     GroupId: |id, to| to.put_u32(id.0), |reader| reader.u32("group").map(Self);
     NodeId: |id, to| to.put_u64(id.0), |reader| reader.u64("node id").map(Self);
     Epoch: |epoch, to| to.put_u64(epoch.0), |reader| reader.u64("epoch").map(Self);

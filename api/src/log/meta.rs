@@ -15,7 +15,9 @@ use crate::backup::Restore;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
 use crate::encode::Encode;
-use crate::id::{ClusterId, CollectionId, Fingerprint, GroupId, Incarnation, NodeId};
+use crate::id::{
+    ClusterId, CollectionId, ConfigVersion, Fingerprint, GroupId, Incarnation, NodeId,
+};
 use crate::reshard::Reshard;
 use crate::topology::{self, TopologyChange};
 use crate::{collection, encode_enum, encode_struct};
@@ -111,6 +113,16 @@ pub enum MetaOperation {
     Restore(Restore),
     /// Creates a collection with settings, or changes them. Requires cluster version 4.
     Collection(collection::CatalogChange),
+    /// Reports the highest version that a group can have given to a collection that is being
+    /// dropped. Requires cluster version 7.
+    ReportVersions {
+        /// The group.
+        group: GroupId,
+        /// The group has fenced all drops that began up to this config.
+        config: ConfigVersion,
+        /// The highest sequence of the group's shards, after those fences.
+        highest: u64,
+    },
 }
 
 /// The tags that [`MetaCommand::grows_state`] looks for.
@@ -130,6 +142,7 @@ encode_enum!(MetaOperation {
     9 => Auth(change),
     10 => Restore(step),
     OPERATION_COLLECTION => Collection(change),
+    12 => ReportVersions { group, config, highest },
 });
 
 encode_struct!(Member { name, peer, incarnation });

@@ -66,6 +66,9 @@ pub enum Content {
         /// The new group time. The entry has no effect if the group has reached it.
         to_ms: u64,
     },
+    /// Makes all shards that the group serves, now or later, assign only versions above this one.
+    /// Requires cluster version 7.
+    RaiseFloor(u64),
 }
 
 /// What a new group must know about a range of collections, and about groups that were closed.
@@ -91,6 +94,7 @@ const KIND_MOVE: u8 = 6;
 const KIND_PREPARE: u8 = 7;
 const KIND_CLOSE: u8 = 8;
 const KIND_SKIP_TIME: u8 = 9;
+const KIND_RAISE_FLOOR: u8 = 10;
 
 impl Payload {
     /// Encodes `content` with the leader's timestamp.
@@ -151,6 +155,7 @@ impl Content {
             Self::Prepare(_) => KIND_PREPARE,
             Self::Close => KIND_CLOSE,
             Self::SkipTime { .. } => KIND_SKIP_TIME,
+            Self::RaiseFloor(_) => KIND_RAISE_FLOOR,
         }
     }
 
@@ -193,6 +198,7 @@ impl Content {
             }
             Self::Close => {}
             Self::SkipTime { to_ms } => buf.put_u64(*to_ms),
+            Self::RaiseFloor(version) => buf.put_u64(*version),
         }
     }
 
@@ -237,6 +243,7 @@ impl Content {
             }),
             KIND_CLOSE => Self::Close,
             KIND_SKIP_TIME => Self::SkipTime { to_ms: reader.u64("group time")? },
+            KIND_RAISE_FLOOR => Self::RaiseFloor(reader.u64("version floor")?),
             _ => return Err(Malformed::UnknownTag { field: "payload kind", tag: kind.into() }),
         })
     }

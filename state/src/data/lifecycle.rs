@@ -13,6 +13,7 @@ use api::{CollectionId, Epoch, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 
+use super::floor;
 use crate::dedup::Dedup;
 use crate::format::fences::Fence;
 use crate::format::indexed::Indexed;
@@ -90,7 +91,7 @@ pub(crate) fn assign(
         let after = shard.assigned(epoch);
         assert!(after.epoch >= shard.epoch, "the epoch of shard {number} decreased");
         *shard = after;
-        rows.raise_sequence(txn, *number, 0)?;
+        floor::lift(rows, txn, *number)?;
     }
     Ok(())
 }

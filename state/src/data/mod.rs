@@ -37,6 +37,7 @@ pub mod cost;
 pub(crate) mod decision;
 mod expiry;
 pub mod export;
+pub(crate) mod floor;
 pub(crate) mod history;
 mod import;
 pub(crate) mod indexing;

@@ -139,6 +139,9 @@ pub(crate) fn step(
             shard.state = state;
             shard.epoch = shard.epoch.max(epoch);
             shard.last_migration = id.0;
+            if state == Serving {
+                super::floor::lift(rows, txn, number)?;
+            }
         }
     }
 

@@ -60,6 +60,7 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::BeginDrop { .. }
         | MetaOperation::AckFence { .. }
         | MetaOperation::AckSwept { .. }
+        | MetaOperation::ReportVersions { .. }
         | MetaOperation::IndexValues { .. }
         | MetaOperation::Change(_)
         | MetaOperation::Reshard(_)
@@ -84,6 +85,9 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
         MetaOperation::BeginDrop { name } => begin_drop(state, name),
         MetaOperation::AckFence { collection, group } => ack_fence(state, *collection, *group),
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
+        MetaOperation::ReportVersions { group, config, highest } => {
+            report_versions(state, *group, *config, *highest)
+        }
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
         MetaOperation::Change(change) => change_topology(state, change),
         MetaOperation::Auth(change) => change_auth(state, change, now_ms),
@@ -308,6 +312,19 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     Arc::make_mut(&mut state.collections).remove(&name);
     advance(state);
     done(id, vec![MetaChange::Counters, MetaChange::Collection(name), MetaChange::Drop(id)])
+}
+
+fn report_versions(
+    state: &mut MetaState,
+    group: GroupId,
+    config: ConfigVersion,
+    highest: u64,
+) -> Step {
+    if !state.has_version_floor() || !state.groups.contains(&group) {
+        return bare(Verdict::Mismatch);
+    }
+    Arc::make_mut(&mut state.sharding).dropped_versions.record(group, config, highest);
+    Step { changes: vec![MetaChange::Sharding], ..bare(Verdict::Done) }
 }
 
 fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {

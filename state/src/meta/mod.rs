@@ -20,6 +20,7 @@
 mod apply;
 mod audit;
 mod canonical;
+pub mod drops;
 mod history;
 mod reshard;
 mod restore;

@@ -129,10 +129,14 @@ impl MetaState {
     fn open_group(&mut self, group: GroupId) -> Checked {
         if self.group_state(group)? == GroupState::Forming {
             self.set_group_state(group, GroupState::Active);
-            Arc::make_mut(&mut self.groups).insert(group);
             // Earlier drops need not wait for the new group, because it fences them before it gets
-            // a shard (O6).
-            for drop in Arc::make_mut(&mut self.drops).values_mut() {
+            // a shard (O6). But it may get a shard that is still below their version floor (M10).
+            let others = Arc::clone(&self.groups);
+            let has_floor = self.has_version_floor();
+            Arc::make_mut(&mut self.groups).insert(group);
+
+            let drops = Arc::make_mut(&mut self.drops).values_mut();
+            for drop in drops.filter(|drop| !has_floor || drop.fenced == *others) {
                 drop.fenced.insert(group);
                 drop.swept.insert(group);
             }
@@ -196,6 +200,8 @@ impl MetaState {
         Arc::make_mut(&mut self.groups).remove(&group);
         let sharding = self.sharding_mut();
         sharding.pins.remove(&group);
+        // Its shards may have taken their versions to a group that had reported already (M10).
+        sharding.dropped_versions.reported.clear();
         sharding.aborts.retain(|abort| abort.from != group && abort.to != group);
         sharding.moves.retain(|_, shard_move| {
             !shard_move.occupies(group) || shard_move.finished.replace(group).is_none()

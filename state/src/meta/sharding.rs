@@ -6,6 +6,8 @@ use api::reshard::{Size, Watermark};
 use api::{Epoch, GroupId, MoveId, ShardId, ShardSet};
 use serde::{Deserialize, Serialize};
 
+use super::drops::DroppedVersions;
+
 /// Resharding counts as idle once no move has started for this long after the last one finished.
 const IDLE_MS: u64 = 2_000;
 
@@ -23,6 +25,9 @@ pub struct Sharding {
     pub tally: Tally,
     /// The highest version and time that the closed groups reached.
     pub watermark: Watermark,
+    /// The versions that dropped collections reached. Stored from cluster version 7 on.
+    #[serde(default, skip_serializing_if = "DroppedVersions::is_empty")]
+    pub dropped_versions: DroppedVersions,
     /// The number of changes in the map history.
     pub(super) changes_kept: u64,
     /// The config of the last change that was deleted from the map history.

@@ -111,3 +111,22 @@ async fn lock_holds_for_one_and_many_clients() {
         join_all((0..clients).map(lock)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_that_comes_back_with_another_layout_repeats_no_version() {
+    use client::collections::Layout::{Hashed, Ordered};
+
+    let cluster = Cluster::start_with(Options::default().nodes(3).groups(2)).await;
+    let client = cluster.library();
+    let mut highest = 0;
+    for layout in [Ordered, Hashed, Ordered, Hashed] {
+        client.create_collection_with("c", layout, None).await.unwrap();
+        let before = highest;
+        for key in ["a", "b", "c", "d", "e", "f"].repeat(3) {
+            let version = client.kv("c").put(key, "v").await.unwrap().version;
+            assert!(version > before, "{key} has {version} after {before}, as {layout:?}");
+            highest = highest.max(version);
+        }
+        client.drop_collection("c").await.unwrap();
+    }
+}

@@ -20,6 +20,7 @@ use crate::data::lifecycle;
 use crate::data::moves::Stage;
 use crate::data::verify::VerifyReport;
 use crate::dedup::Bounds;
+use crate::meta::drops::DropStep;
 use crate::meta::tests::harness::Harness as Meta;
 use crate::read::view::View;
 
@@ -315,11 +316,12 @@ impl Cluster {
         if let Some(owner) = shards.first().and_then(|it| meta.shard(*it)) {
             return Some(self.prepared(group.0, Content::Assign { epoch: owner.epoch, shards }));
         }
-        if let Some(&(collection, config)) = meta.unfenced(group).first() {
-            return match view.fence(collection).unwrap() {
-                None => entry(Content::Fence { collection, config }),
-                Some(_) => Some(Proposal::Meta(MetaOperation::AckFence { collection, group })),
-            };
+        match meta.drop_step(group, &view, 1).unwrap() {
+            DropStep::Propose(entries) => return Some(Proposal::Data(group.0, entries)),
+            DropStep::Report(mut operations) if !operations.is_empty() => {
+                return operations.pop().map(Proposal::Meta);
+            }
+            DropStep::Report(_) => {}
         }
         if let Some(&collection) = meta.unswept(group).first() {
             return match view.fence(collection).unwrap().unwrap().swept {

@@ -114,3 +114,39 @@ fn without_groups_collections_stay_and_a_drop_ends_at_once() {
     cluster.wait(1);
     assert_eq!(cluster.write(0, 1, append("a")).1.number, 3);
 }
+
+/// M10.
+#[test]
+fn after_a_drop_all_shards_are_above_its_versions_whichever_groups_come_and_go() {
+    const HIGHEST: u64 = 50;
+    let begin = |cluster: &mut Cluster| {
+        let raise = api::topology::TopologyChange::RaiseTo(api::version::VERSION_FLOOR);
+        cluster.meta.run(api::MetaOperation::Change(raise));
+        cluster.group(2).assign(1, &Vec::from_iter(512..1024));
+        while cluster.write(1023, 1, append("a")).1.number < HIGHEST {}
+        cluster.begin_drop("books");
+    };
+    let changes: [fn(&mut Cluster); 3] = [
+        |_| {},
+        |cluster| {
+            let new = cluster.add();
+            shift_first(cluster, "64", new);
+        },
+        |cluster| {
+            cluster.meta.remove(2, false);
+            shift_first(cluster, "512-1023", 1);
+        },
+    ];
+
+    for change in changes {
+        in_every_stage(begin, |cluster, ()| {
+            change(cluster);
+            cluster.settle();
+            cluster.meta.reopen();
+            let again = cluster.create("books");
+            for shard in super::cluster::SHARDS {
+                assert!(cluster.write(shard, again, append("a")).1.number > HIGHEST, "{shard}");
+            }
+        });
+    }
+}
