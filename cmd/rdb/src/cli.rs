@@ -216,6 +216,10 @@ struct RestoreArgs {
     /// The collection for the keys of an etcd snapshot [default: etcd].
     #[arg(long, value_name = "COLLECTION", value_parser = parse_collection)]
     into: Option<String>,
+    /// Accept an etcd snapshot without a checksum, such as the db file of a member that stopped
+    /// cleanly.
+    #[arg(long)]
+    skip_hash_check: bool,
     #[command(flatten)]
     tokens: restore::TokenFlags,
     #[command(flatten)]
@@ -361,6 +365,7 @@ fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
         creates_admin: !if_needed,
         bump: args.bump.bump_revision,
         into: args.into,
+        skips_hash_check: args.skip_hash_check,
     };
 
     if if_needed {

@@ -156,7 +156,7 @@ pub(crate) fn run(
         drops_tokens: args.tokens.drop_tokens,
         creates_admin: true,
         bump: args.bump.bump_revision,
-        into: None,
+        ..restore::Options::default()
     };
     restore::run(config, source, options)
 }

@@ -54,6 +54,8 @@ pub(crate) struct Options {
     pub(crate) bump: Option<u64>,
     /// The collection for an etcd snapshot, if it is not the default.
     pub(crate) into: Option<String>,
+    /// Whether an etcd snapshot may lack its checksum.
+    pub(crate) skips_hash_check: bool,
 }
 
 /// The flags that choose what a restore does with tokens.
@@ -92,7 +94,12 @@ pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Resul
     let into = options.into.as_deref();
     let contents = Contents::verify(source, into.unwrap_or(DEFAULT_STORE))?;
     match &contents {
-        Contents::Snapshot { .. } => etcd::check_node(&config, into)?,
+        Contents::Snapshot { source, conversion } => {
+            if !options.skips_hash_check {
+                conversion.snapshot.require_digest(&source.to_string()).map_err(Failure::usage)?;
+            }
+            etcd::check_node(&config, into)?;
+        }
         Contents::Backup { .. } if into.is_some() => {
             return Err(Failure::usage("--into is only for an etcd snapshot"));
         }

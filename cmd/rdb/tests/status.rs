@@ -38,7 +38,7 @@ async fn only_a_trusted_node_that_responds_gives_a_status() {
     // Longer than one TLS record.
     let status = Status {
         reason: Some("x".repeat(100_000)),
-        auth: Some(<_>::default()),
+        auth: Some(api::status::AuthStatus { before_auth: Some(<_>::default()), ..<_>::default() }),
         ..Status::default()
     };
     let node = Arc::new(fake::Fake::default());

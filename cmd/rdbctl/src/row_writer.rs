@@ -35,8 +35,10 @@ pub(crate) struct RowWriter {
     stream: Stream,
     client: Client,
     requests: Semaphore,
-    /// The layout to create collections with, and the collections that are known to have it.
-    layout: Option<(Layout, BTreeSet<String>)>,
+    /// The layout that all collections must have. Without it, existing ones keep theirs.
+    layout: Option<Layout>,
+    /// The collections that need not be created.
+    known: BTreeSet<String>,
     /// The number of rows that are sent at once.
     window: usize,
     /// Whether only absent keys are written.
@@ -51,21 +53,29 @@ impl RowWriter {
             stream: stream.fail_when_throttled(),
             client: client.clone(),
             requests: Semaphore::new(REQUESTS_MAX),
-            layout: layout.map(|layout| (layout, BTreeSet::new())),
+            layout,
+            known: BTreeSet::new(),
             window: WINDOW_ROWS_MAX,
             keeps_existing: false,
             native_bytes_max: usize::MAX,
         }
     }
 
-    /// Creates the batch's collections with the requested layout, if there is one.
+    /// Creates the batch's collections with the requested layout, or else with that of their rows.
     pub(crate) async fn create_collections(&mut self, rows: &[Record]) -> Result<(), CommandError> {
-        let Some((layout, created)) = &mut self.layout else { return Ok(()) };
         for row in rows {
-            if !created.contains(&row.collection) {
-                let result = self.client.create_collection_with(&row.collection, *layout, None);
-                result.await.map_err(|error| failure_of(row, &error))?;
-                created.insert(row.collection.clone());
+            let name = &row.collection;
+            let layout = self.layout.or(row.is_ordered.then_some(Layout::Ordered));
+            let Some(layout) = layout.filter(|_| !self.known.contains(name)) else { continue };
+
+            // A role may be allowed to write an existing collection, but not to create it.
+            if self.layout.is_none() {
+                let existing = self.client.list_collections().await;
+                self.known.extend(existing.map_err(|error| failure_of(row, &error))?);
+            }
+            if self.known.insert(name.clone()) {
+                let created = self.client.create_collection_with(name, layout, None);
+                created.await.map_err(|error| failure_of(row, &error))?;
             }
         }
         Ok(())

@@ -17,7 +17,7 @@ use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
-use crate::{ExportRow, Sink, at_line, decode, quoted, quoted_key};
+use crate::{ExportRow, ORDERED, Properties, Sink, at_line, decode, quoted, quoted_key};
 pub(crate) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
 use meter::Meter;
@@ -35,6 +35,8 @@ struct Line<'l> {
     ttl_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<LeaseId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    layout: Option<&'l str>,
 }
 
 /// The state of reading one input.
@@ -69,8 +71,9 @@ pub(crate) fn write(
     // An import rejects a TTL of 0.
     let ttl_ms = row.ttl_ms.map(|ms| ms.max(1));
     let lease = row.lease;
-    serde_json::to_writer(&mut *to, &Line { collection, key, value, encoding, ttl_ms, lease })
-        .expect("strings serialize to JSON");
+    let layout = (row.is_ordered == Some(true)).then_some(ORDERED);
+    let line = Line { collection, key, value, encoding, ttl_ms, lease, layout };
+    serde_json::to_writer(&mut *to, &line).expect("strings serialize to JSON");
     to.push(b'\n');
 }
 
@@ -107,6 +110,10 @@ pub(crate) fn read(
             syntax_error(&error)
         }
     }))
+}
+
+fn is_ordered(json: &str) -> bool {
+    json.trim_matches('"') == ORDERED
 }
 
 fn syntax_error(error: &serde_json::Error) -> String {
@@ -269,7 +276,9 @@ impl JsonReader<'_, '_> {
 
         let collection = collection.unwrap_or_default();
         let revisions = (self.format == Etcd).then(|| fields.etcd_revisions()).flatten();
-        self.sink.full_row(line, &collection, (key, value), ttl_ms.transpose()?, revisions)
+        let is_ordered = fields.json("layout").is_some_and(is_ordered);
+        let properties = Properties { ttl_ms: ttl_ms.transpose()?, revisions, is_ordered };
+        self.sink.full_row(line, &collection, (key, value), properties)
     }
 
     fn confirm_format(&self, shape: Shape, place: Place) -> Result<(), String> {
@@ -292,6 +301,7 @@ impl JsonReader<'_, '_> {
     /// Notes or rejects a field whose information the import drops.
     fn check_field(&mut self, name: &str, json: &str) -> Result<(), String> {
         match (self.format, name.to_ascii_lowercase().as_str()) {
+            (_, "layout") if !is_ordered(json) => self.sink.leave_out("field", name)?,
             (_, name) if name == "lease" || ROW.contains(&name) => {}
             (Consul, "flags") if json.trim_matches('"') != "0" => {
                 self.sink.note("Consul's flags are left out");

@@ -57,7 +57,20 @@ pub struct Record {
     pub names_collection: bool,
     /// The row's version and lineage, if an etcd dump has valid ones.
     pub revisions: Option<(u64, Lineage)>,
+    /// Whether an export says that the row's collection was ordered.
+    pub is_ordered: bool,
 }
+
+/// What an input may say about a row, beside its key and value.
+#[derive(Clone, Copy, Default)]
+struct Properties {
+    ttl_ms: Option<u64>,
+    revisions: Option<(u64, Lineage)>,
+    is_ordered: bool,
+}
+
+/// The value of the field or column `layout` that an import acts on.
+const ORDERED: &str = "ordered";
 
 /// One row to write to an export.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +83,8 @@ pub struct ExportRow<'r> {
     pub ttl_ms: Option<u64>,
     /// The lease that the row is bound to.
     pub lease: Option<LeaseId>,
+    /// Whether the row's collection is ordered, or `None` if the export has no ordered one.
+    pub is_ordered: Option<bool>,
 }
 
 /// The formats that `export` writes.
@@ -135,17 +150,16 @@ impl<'s> Sink<'s> {
 
     /// Validates a row and passes it on. `named` is its collection in the input, or empty.
     fn row(&mut self, line: u64, named: &str, key: Bytes, value: Bytes) -> Result<(), String> {
-        self.full_row(line, named, (key, value), None, None)
+        self.full_row(line, named, (key, value), Properties::default())
     }
 
-    /// Like [`Self::row`], for a row that may have a TTL or revisions.
+    /// Like [`Self::row`], for a row that may have properties.
     fn full_row(
         &mut self,
         line: u64,
         named: &str,
         (key, value): (Bytes, Bytes),
-        ttl_ms: Option<u64>,
-        revisions: Option<(u64, Lineage)>,
+        Properties { ttl_ms, revisions, is_ordered }: Properties,
     ) -> Result<(), String> {
         let Options { collection, into, .. } = self.options;
         let names_collection = !named.is_empty();
@@ -175,7 +189,16 @@ impl<'s> Sink<'s> {
         }
 
         let collection = collection.to_owned();
-        (self.take)(Record { collection, key, value, ttl_ms, line, names_collection, revisions })
+        (self.take)(Record {
+            collection,
+            key,
+            value,
+            ttl_ms,
+            line,
+            names_collection,
+            revisions,
+            is_ordered,
+        })
     }
 
     /// Notes a field or column that is not imported. Fails if it seems to hold TTLs.
@@ -234,11 +257,12 @@ fn at_line(line: u64, cause: impl std::fmt::Display) -> String {
 }
 
 impl Format {
-    /// The text that a file in this format begins with.
-    pub fn header(self) -> &'static str {
+    /// The text that a file in this format begins with. `has_layouts` says whether the rows have
+    /// [`ExportRow::is_ordered`].
+    pub fn header(self, has_layouts: bool) -> String {
         match self {
-            Self::Jsonl => "",
-            Self::Csv => table::HEADER,
+            Self::Jsonl => String::new(),
+            Self::Csv => format!("{}{}\n", table::HEADER, if has_layouts { ",layout" } else { "" }),
         }
     }
 
@@ -258,7 +282,7 @@ impl Format {
         };
         match self {
             Self::Jsonl => json::write(to, [collection, &key, &value, encoding], row),
-            Self::Csv => table::write(to, [collection, &key, &value, encoding]),
+            Self::Csv => table::write(to, [collection, &key, &value, encoding], row.is_ordered),
         }
     }
 
@@ -271,6 +295,7 @@ impl Format {
         }
 
         let mut length = 0;
+        let mut header = Vec::new();
         let mut last = Vec::new();
         let mut line = Vec::new();
         let mut is_quoted = false;
@@ -282,8 +307,9 @@ impl Format {
             let quotes = line.iter().rev().take(bytes).filter(|byte| **byte == b'"').count();
             is_quoted ^= self == Self::Csv && quotes % 2 == 1;
             if line.ends_with(b"\n") && !is_quoted {
+                let is_header = length == 0 && self == Self::Csv;
                 length += line.len() as u64;
-                last = std::mem::take(&mut line);
+                *(if is_header { &mut header } else { &mut last }) = std::mem::take(&mut line);
             }
         }
 
@@ -292,7 +318,7 @@ impl Format {
             found = Some(record);
             Ok(())
         };
-        let whole = self.header().as_bytes().chain(&last[..]);
+        let whole = header.as_slice().chain(&last[..]);
         let options = Options { keep_leased: true, ..Options::default() };
         Sink::new(&options, take).read(whole).map_err(|_| foreign())?;
         Ok((length, found))

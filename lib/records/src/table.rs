@@ -6,13 +6,13 @@ mod tokenizer;
 use std::io::{self, Read};
 
 use crate::sample::Sample;
-use crate::{CsvOptions, InputFormat, Sink, at_line, quoted};
+use crate::{CsvOptions, InputFormat, ORDERED, Sink, at_line, quoted};
 use layout::{HeaderStart, Layout};
 use tokenizer::Tokenizer;
 
-/// The header of an export. The byte order mark makes spreadsheets read UTF-8.
+/// The columns that every export has. The byte order mark makes spreadsheets read UTF-8.
 pub(crate) const HEADER: &str =
-    "\u{feff}collection (escaped),key (escaped),value (escaped),encoding\n";
+    "\u{feff}collection (escaped),key (escaped),value (escaped),encoding";
 
 /// The characters that start a formula in a spreadsheet, also in full width.
 const FORMULA_STARTS: [char; 8] =
@@ -33,7 +33,7 @@ fn is_formula(cell: &str) -> bool {
     cell.trim_start_matches(|c: char| c.is_whitespace() || c == '"').starts_with(FORMULA_STARTS)
 }
 
-pub(crate) fn write(to: &mut Vec<u8>, cells: [&str; 4]) {
+pub(crate) fn write(to: &mut Vec<u8>, cells: [&str; 4], is_ordered: Option<bool>) {
     let escape = |cell: &str| {
         let starts_with_escape = cell.trim_start().starts_with('\'');
         let is_escaped =
@@ -42,7 +42,10 @@ pub(crate) fn write(to: &mut Vec<u8>, cells: [&str; 4]) {
     };
     let mut table = csv::WriterBuilder::new();
     let mut table = table.quote_style(csv::QuoteStyle::Always).buffer_capacity(256).from_writer(to);
-    table.write_record(cells.map(escape)).expect("writing to memory does not fail");
+    let layout = is_ordered.map(|is_ordered| if is_ordered { ORDERED } else { "hashed" });
+    table
+        .write_record(cells.into_iter().chain(layout).map(escape))
+        .expect("writing to memory does not fail");
 }
 
 pub(crate) fn read(sample: Sample<'_>, sink: &mut Sink<'_>) -> Result<(), String> {

@@ -57,8 +57,12 @@ fn fails(file: impl AsRef<[u8]>, flags: &str, words: &str) -> usize {
 }
 
 fn exported(format: Format, key: &[u8], value: &[u8]) -> Vec<u8> {
-    let mut file = Vec::from(format.header());
-    format.write(&mut file, "c", ExportRow { key, value, ttl_ms: None, lease: None });
+    let mut file = Vec::from(format.header(false));
+    format.write(
+        &mut file,
+        "c",
+        ExportRow { key, value, ttl_ms: None, lease: None, is_ordered: None },
+    );
     file
 }
 

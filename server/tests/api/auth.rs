@@ -140,7 +140,7 @@ async fn each_request_of_a_stream_is_authorized_and_a_resent_one_may_have_run() 
 async fn a_head_that_was_let_in_does_not_outlive_its_token() {
     let node = closed(rules("write", &[""])).await;
     let mut socket = node.connect().await;
-    let head = "PUT /v1/kv/c/k HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer app\r\n\
+    let head = "PUT /v1/kv/c/k HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer app\r\n\
                 Expect: 100-continue\r\nContent-Length: 1\r\n\r\n";
     socket.write_all(head.as_bytes()).await.unwrap();
     assert!(read_until(&mut socket, "\r\n\r\n").await.contains("100 Continue"));

@@ -31,7 +31,7 @@ async fn a_client_that_sends_everything_before_reading_gets_its_response() {
         for (framing, end) in [(&length, ""), (&chunked, "\r\n0\r\n\r\n")] {
             let mut socket = node.connect().await;
             let head = format!(
-                "{line} HTTP/1.1\r\nhost: n1\r\ncontent-type: application/grpc\r\n{framing}"
+                "{line} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/grpc\r\n{framing}"
             );
             let request = [head.as_bytes(), &vec![b' '; BODY_BYTES], end.as_bytes()].concat();
             let sent = socket.write_all(&request).await;
@@ -49,10 +49,10 @@ async fn a_connection_lasts_if_its_request_has_come_to_its_end() {
     let node = start().await;
     let mut socket = node.connect().await;
     for request in [
-        "GET /livez HTTP/1.1\r\nhost: n1\r\n\r\n",
-        "POST /nowhere HTTP/1.1\r\nhost: n1\r\ncontent-length: 0\r\n\r\n",
-        "POST /command HTTP/1.1\r\nhost: n1\r\ncontent-length: 1\r\n\r\n{",
-        "POST /command HTTP/1.1\r\nhost: n1\r\ntransfer-encoding: chunked\r\n\r\n\
+        "GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n",
+        "POST /nowhere HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n",
+        "POST /command HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\n{",
+        "POST /command HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n\
          1\r\n{\r\n0\r\n\r\n",
     ] {
         socket.write_all(request.as_bytes()).await.unwrap();

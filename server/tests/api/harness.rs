@@ -208,5 +208,8 @@ pub async fn read_until(socket: &mut TcpStream, needle: &str) -> String {
 
 /// A raw HTTP/1.1 request with a length.
 pub fn http1(body: &str) -> String {
-    format!("POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    format!(
+        "POST /command HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
 }

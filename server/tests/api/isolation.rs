@@ -25,7 +25,7 @@ const ENDLESS_BODY: &str = "Transfer-Encoding: chunked\r\nExpect: 100-continue\r
 /// Sends the head of a request.
 async fn begin(node: &Node, token: &str, line: &str, headers: &str) -> TcpStream {
     let mut socket = node.connect().await;
-    let common = format!("Host: n1\r\nRdb-Collection: c\r\nAuthorization: Bearer {token}");
+    let common = format!("Host: localhost\r\nRdb-Collection: c\r\nAuthorization: Bearer {token}");
     let head = format!("{line} HTTP/1.1\r\n{common}\r\n{headers}\r\n");
     socket.write_all(head.as_bytes()).await.unwrap();
     socket

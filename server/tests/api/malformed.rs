@@ -107,7 +107,7 @@ async fn bad_headers_are_rejected_and_go_no_further() {
 async fn a_length_over_the_limit_is_rejected_before_a_byte_is_read() {
     let node = start().await;
     let mut socket = node.connect().await;
-    let head = "POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: 99999999999\r\n\r\n";
+    let head = "POST /command HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999999999\r\n\r\n";
     socket.write_all(head.as_bytes()).await.unwrap();
     let response = read_until(&mut socket, "value_bytes_max").await;
     assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
@@ -117,7 +117,7 @@ async fn a_length_over_the_limit_is_rejected_before_a_byte_is_read() {
 #[tokio::test]
 async fn expect_continue_with_too_large_a_body_gets_413() {
     let node = start().await;
-    let head = "POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: 99999999\r\n\
+    let head = "POST /command HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999999\r\n\
         Expect: 100-continue\r\n\r\n";
     let response = node.raw(head.as_bytes()).await;
     assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
@@ -128,7 +128,7 @@ async fn expect_continue_with_too_large_a_body_gets_413() {
 async fn chunks_without_end_are_cut_off_at_the_limit() {
     let node = start_with(|options| options.value_bytes_max = 1000).await;
     let mut socket = node.connect().await;
-    let head = "POST /command HTTP/1.1\r\nHost: n1\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let head = "POST /command HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
     socket.write_all(head.as_bytes()).await.unwrap();
     let chunk = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
     for _ in 0..40 {
@@ -143,7 +143,8 @@ async fn malformed_http_is_rejected() {
     let node = start().await;
     let body = r#"{"action":"put","payload":{"collection":"c","value":"v"}}"#;
     let length = body.len();
-    let with = |headers: &str| format!("POST /command HTTP/1.1\r\nHost: n1\r\n{headers}\r\n{body}");
+    let with =
+        |headers: &str| format!("POST /command HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n{body}");
     let requests = [
         "GARBAGE\r\n\r\n".to_owned(),
         "\u{0}\u{0}\u{0}\r\n\r\n".to_owned(),
@@ -185,7 +186,7 @@ async fn two_framings_of_one_body_smuggle_nothing_in() {
         format!("Transfer-Encoding: chunked\r\nContent-Length: {length}\r\n"),
     ];
     for framing in framings {
-        let head = format!("POST /command HTTP/1.1\r\nHost: n1\r\n{framing}\r\n0\r\n\r\n");
+        let head = format!("POST /command HTTP/1.1\r\nHost: localhost\r\n{framing}\r\n0\r\n\r\n");
         let responses = node.raw(format!("{head}{smuggled}").as_bytes()).await;
         assert_eq!(responses.matches("HTTP/1.1 ").count(), 1, "{framing}: {responses}");
         assert!(responses.starts_with("HTTP/1.1 400 "), "{framing}: {responses}");

@@ -58,7 +58,7 @@ async fn a_silent_new_connection_gets_the_idle_timeout() {
 async fn bodies_that_stall_get_408_and_are_cut_off() {
     let node = short_timeouts().await;
     let mut socket = node.connect().await;
-    let head = "POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: 100\r\n\r\n{";
+    let head = "POST /command HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{";
     socket.write_all(head.as_bytes()).await.unwrap();
     let response = read_to_close(&mut socket).await;
     assert!(response.starts_with("HTTP/1.1 408 "), "{response}");

@@ -63,8 +63,9 @@ async fn plain_http_gets_a_hint_to_use_tls_and_reaches_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let (node, _tls) = start_tls(folder.path()).await;
     for length in [GET.len(), 1 << 20] {
-        let head =
-            format!("POST /command HTTP/1.1\r\nHost: n1\r\nContent-Length: {length}\r\n\r\n");
+        let head = format!(
+            "POST /command HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n"
+        );
         let response = node.raw(&[head.as_bytes(), &vec![b' '; length]].concat()).await;
         assert!(response.starts_with("HTTP/1.1 400 "), "{response:?}");
         assert!(response.contains("\r\nrdb-applied: no\r\n"), "{response:?}");

@@ -191,7 +191,7 @@ async fn a_watch_that_is_not_read_is_not_read_ahead_and_is_cut() {
     });
     node.fake.script.lock().watches.push_back(messages.boxed());
     let mut socket = node.connect().await;
-    socket.write_all(b"GET /v1/watch/c HTTP/1.1\r\nHost: n1\r\n\r\n").await.unwrap();
+    socket.write_all(b"GET /v1/watch/c HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     let mut mebibytes = 0;
     while timeout(TIMEOUT, count.recv()).await.unwrap().is_some() {
         mebibytes += 1;

@@ -263,6 +263,9 @@ impl<'t> PartitionReader<'t> {
 
 fn describe(record: LeaseRecord, id: LeaseId, now_ms: u64) -> Lease {
     let LeaseRecord { ttl_ms, owner, rows, renewal, .. } = record;
-    let remaining_ms = record.remaining_ms.saturating_sub(now_ms.saturating_sub(record.renewed_ms));
+    // A lease from an etcd snapshot has no time until its first checkpoint.
+    let elapsed_ms =
+        if record.renewed_ms == 0 { 0 } else { now_ms.saturating_sub(record.renewed_ms) };
+    let remaining_ms = record.remaining_ms.saturating_sub(elapsed_ms);
     Lease { id, ttl_ms, remaining_ms, owner, rows, keys: Vec::new(), renewal }
 }

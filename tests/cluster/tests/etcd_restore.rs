@@ -57,6 +57,9 @@ async fn a_snapshot_comes_back_with_its_leases_above_the_lost_revisions() {
     cluster.shell("gzip -k night.db").ok();
     restore(&cluster, "night.db.gz").await;
     let target = Store::of_rdb(&cluster);
+    let ctl = etcdctl(cluster.node(0).client.base());
+    let lease = format!("{ctl} --cacert {} lease timetolive 7", cluster.ca.display());
+    assert!(!cluster.shell(&lease).ok().contains("remaining(0s)"));
     until("the end of the short lease", WAIT_MAX, async || {
         (target.contents().await == saved).then_some(()).ok_or("the stores differ".to_owned())
     })

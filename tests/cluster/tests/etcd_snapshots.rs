@@ -133,14 +133,14 @@ async fn a_store_goes_from_etcd_to_rdb_and_back() {
 }
 
 fn other_inputs_are_recognized_or_rejected(cluster: &Cluster, revision: i64) {
+    cluster.shell("rdbctl import member.db --into other").fails(2, "--skip-hash-check");
     for line in [
-        "rdbctl import member.db --into other",
+        "rdbctl import member.db --into other --skip-hash-check",
         "rdbctl import --from-etcd there.db other",
         "cat there.db | rdbctl import - -c other",
         "gzip <there.db | rdbctl import --from-etcd - other",
     ] {
         let output = cluster.shell(&format!("{line} --dry-run"));
-        assert_eq!(output.err.contains("clean stop"), line.contains("member"), "{output:?}");
         let what = format!("83 rows and 3 leases at revision {revision} into other");
         assert_eq!(output.ok(), format!("dry run: would import {what}\n"));
     }

@@ -65,3 +65,23 @@ async fn a_script_gets_all_rows_unless_it_sets_a_limit() {
         assert_eq!([rows(""), rows("--limit 7")], [12_000, 7], "{command}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_keeps_layouts_unless_the_import_chooses_one() {
+    let cluster = tests::Cluster::start_with(tests::Options::default().nodes(1)).await;
+    cluster.shell("rdbctl collections create o --ordered && rdbctl put o k v").ok();
+    cluster.shell("rdbctl put h k v").ok();
+    let layouts = async || {
+        let all = cluster.library().collections().await.unwrap();
+        Vec::from_iter(all.iter().map(|it| it.layout.name())).join(" ")
+    };
+
+    for file in ["all.jsonl", "all.csv"] {
+        cluster.shell(&format!("rdbctl export --file {file}")).ok();
+        for (flag, expected) in [("--layout hashed", "hashed hashed"), ("", "hashed ordered")] {
+            cluster.shell("for name in h o; do rdbctl collections drop $name --yes; done").ok();
+            cluster.shell(&format!("rdbctl import {file} {flag}")).ok();
+            assert_eq!(layouts().await, expected, "{file} {flag}");
+        }
+    }
+}

@@ -5,7 +5,7 @@
 
 mod partial;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
@@ -15,6 +15,7 @@ use api::limits::RANGE_ROWS_MAX;
 use clap::Args;
 use cli::backup::is_stream;
 use cli::progress::Progress;
+use client::collections::Layout;
 use client::{Client, Error, Keys, Listing};
 use records::{ExportRow, Format, Record, quoted_key};
 use serde_json::json;
@@ -126,18 +127,23 @@ impl ExportRun<'_> {
         let path = self.args.file.clone();
         let format = self.format;
         let resume = self.args.resume;
-        let Opened { to, partial, last } = match blocking(move || open(path, format, resume)).await
-        {
+        let has_layouts = names.values().any(|layout| *layout == Layout::Ordered);
+        let header = format.header(has_layouts);
+        let opened = blocking(move || open(path, format, &header, resume));
+        let Opened { to, partial, last } = match opened.await {
             Err(error) => return self.write_failure(&error),
             Ok(opened) => opened,
         };
         self.to = Some(to);
 
-        for name in
-            names.iter().filter(|name| last.as_ref().is_none_or(|row| row.collection <= **name))
-        {
+        for (name, layout) in &names {
+            if last.as_ref().is_some_and(|row| row.collection > *name) {
+                continue;
+            }
+
+            let is_ordered = has_layouts.then_some(*layout == Layout::Ordered);
             let after = last.as_ref().filter(|row| row.collection == *name).map(|row| &row.key[..]);
-            if self.collection(name, after).await?.is_break() {
+            if self.collection(name, is_ordered, after).await?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
@@ -152,6 +158,7 @@ impl ExportRun<'_> {
     async fn collection(
         &mut self,
         name: &str,
+        is_ordered: Option<bool>,
         after: Option<&[u8]>,
     ) -> Result<ControlFlow<()>, CommandError> {
         let start =
@@ -171,6 +178,7 @@ impl ExportRun<'_> {
                     value: &row.value,
                     ttl_ms: row.ttl.map(millis).filter(|_| !self.args.drop_ttls),
                     lease: row.lease.filter(|_| !self.args.drop_ttls),
+                    is_ordered,
                 };
                 self.check_lifetime(name, exported)?;
                 self.format.write(&mut text, name, exported);
@@ -229,10 +237,13 @@ impl ExportRun<'_> {
 }
 
 /// Returns the requested collections, or all if none was requested. Fails if one does not exist.
-async fn names(client: &Client, requested: &[String]) -> Result<BTreeSet<String>, CommandError> {
-    let all: BTreeSet<_> =
-        client.list_collections().await.map_err(read_error)?.into_iter().collect();
-    if let Some(name) = requested.iter().find(|name| !all.contains(*name)) {
+async fn names(
+    client: &Client,
+    requested: &[String],
+) -> Result<BTreeMap<String, Layout>, CommandError> {
+    let all = client.collections().await.map_err(read_error)?;
+    let mut all: BTreeMap<_, _> = all.into_iter().map(|it| (it.name, it.layout)).collect();
+    if let Some(name) = requested.iter().find(|name| !all.contains_key(*name)) {
         return Err(CommandError {
             exit: Exit::NotFound,
             message: format!("there is no collection {name:?}"),
@@ -240,21 +251,23 @@ async fn names(client: &Client, requested: &[String]) -> Result<BTreeSet<String>
                 .to_owned(),
         });
     }
-    Ok(if requested.is_empty() { all } else { requested.iter().cloned().collect() })
+
+    all.retain(|name, _| requested.is_empty() || requested.contains(name));
+    Ok(all)
 }
 
 /// Opens the output, and writes its header unless an earlier run has.
-fn open(path: Option<PathBuf>, format: Format, resume: bool) -> io::Result<Opened> {
+fn open(path: Option<PathBuf>, format: Format, header: &str, resume: bool) -> io::Result<Opened> {
     let mut to: Box<dyn Write + Send> = match path.filter(|path| path != Path::new("-")) {
         None => Box::new(output::RawStdout),
         Some(path) if is_stream(&path) => Box::new(File::options().write(true).open(path)?),
         Some(path) => {
             let partial = PartialFile::open(&path)?;
-            let last = partial.prepare(format, resume)?;
+            let last = partial.prepare(format, header, resume)?;
             return Ok(Opened { to: Box::new(partial.writer()?), partial: Some(partial), last });
         }
     };
-    to.write_all(format.header().as_bytes())?;
+    to.write_all(header.as_bytes())?;
     Ok(Opened { to, partial: None, last: None })
 }
 

@@ -42,7 +42,7 @@ use source::{Source, Summary};
   etcdctl get --prefix '' -w json | rdbctl import -
   consul kv export | rdbctl import - --collection settings
   rdbctl import snapshot.db
-  rdbctl import /var/lib/etcd/member/snap/db --into events
+  rdbctl import /var/lib/etcd/member/snap/db --into events --skip-hash-check
   rdbctl import --from-etcd http://127.0.0.1:2379
   rdbctl import --from-etcd https://etcd1:2379 events --etcd-cacert ca.crt --etcd-user root
   rdbctl import --from-etcd dump.json --lease-ttl 1h
@@ -68,7 +68,8 @@ pub(super) struct ImportArgs {
     /// Allow a key to occur several times, and store its last row.
     #[arg(long)]
     last_wins: bool,
-    /// Create the collections with this layout. Fails if one exists with the other layout.
+    /// Create the collections with this layout, and fail if one exists with the other [default: the
+    /// layout in an export, otherwise hashed].
     #[arg(long, value_enum)]
     layout: Option<LayoutFlag>,
     /// Only validate the input. Works without a cluster.

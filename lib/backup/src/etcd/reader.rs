@@ -136,15 +136,20 @@ impl Snapshot {
         self.records.len()
     }
 
+    /// Fails if the file `name` has no checksum, so that nothing shows whether it is complete.
+    pub fn require_digest(&self, name: &str) -> Result<(), String> {
+        self.has_digest.then_some(()).ok_or_else(|| {
+            format!(
+                "{name} has no checksum, like a member's db file, which lacks the last writes \
+                 unless etcd was stopped cleanly; use `etcdctl snapshot save`, or pass \
+                 --skip-hash-check"
+            )
+        })
+    }
+
     /// Returns what a user must know before loading the file, which messages call `name`.
     pub fn warnings(&self, name: &str) -> Vec<String> {
         let mut warnings = Vec::new();
-        if !self.has_digest {
-            warnings.push(format!(
-                "{name} is a member's db file, which has no checksum and is complete only after a \
-                 clean stop of etcd; prefer a file from `etcdctl snapshot save`"
-            ));
-        }
         if let count @ 1.. = self.orphans {
             warnings.push(format!(
                 "{count} keys have a lease that {name} lacks; they get no lease, and will not \

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 /// The fields of a row in an export.
-pub(super) const ROW: [&str; 5] = ["collection", "key", "value", "encoding", "ttl_ms"];
+pub(super) const ROW: [&str; 6] = ["collection", "key", "value", "encoding", "ttl_ms", "layout"];
 
 /// The fields of `consul kv export`, in the order in which it writes them.
 const CONSUL_EXPORT: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];

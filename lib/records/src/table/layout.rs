@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::tokenizer::{Cell, Row, Tokenizer};
-use crate::{CsvOptions, Sink, decode, quoted};
+use crate::{CsvOptions, ORDERED, Properties, Sink, decode, quoted};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 
@@ -29,6 +29,8 @@ pub(super) struct Layout {
     value: Option<usize>,
     collection: Option<usize>,
     encoding: Option<usize>,
+    /// The column of an export that has the layout of the row's collection.
+    collection_layout: Option<usize>,
     /// Whether the header has a space after each separator. If so, spaces around cells are trimmed.
     is_padded: bool,
 }
@@ -112,6 +114,9 @@ impl Layout {
         };
         let collection = special("collection")?;
         let encoding = special("encoding")?;
+        let is_export = columns.iter().any(|column| column.is_escaped);
+        let collection_layout = if is_export { special("layout")? } else { None };
+        let used = [Some(key), value, collection, encoding, collection_layout];
 
         if value.is_none() && !options.whole_row && find("value")?.is_some() {
             return Err("the value could be the column \"value\" or the whole row: \
@@ -125,14 +130,14 @@ impl Layout {
             if value.is_none() && !titles.insert(&column.title) {
                 return Err(format!("the header has the column {} twice", quoted(&column.title)));
             }
-            if value.is_some() && ![Some(key), value, collection, encoding].contains(&Some(place)) {
+            if value.is_some() && !used.contains(&Some(place)) {
                 sink.leave_out("column", &column.title)?;
             }
         }
 
         let is_spaced = |cell: &Cell| !cell.is_quoted && cell.bytes.starts_with(b" ");
         let is_padded = header.cells.iter().skip(1).all(is_spaced);
-        Ok(Self { columns, key, value, collection, encoding, is_padded })
+        Ok(Self { columns, key, value, collection, encoding, collection_layout, is_padded })
     }
 
     /// Passes a row on, unless it is empty or repeats the header.
@@ -169,7 +174,9 @@ impl Layout {
             Some(place) => decode(self.cell(row, place)?, encoding, "value")?,
             None => self.object(row)?,
         };
-        sink.row(row.line, optional(self.collection)?, key, value)
+        let is_ordered = optional(self.collection_layout)? == ORDERED;
+        let properties = Properties { is_ordered, ..Properties::default() };
+        sink.full_row(row.line, optional(self.collection)?, (key, value), properties)
     }
 
     /// Whether the table was written by `export`.

@@ -308,6 +308,7 @@ impl<'a> CollectionRestore<'a> {
     fn record(&self, saved: &SavedRow) -> Option<Record> {
         let ttl_ms = self.survey.ttl_ms(saved, now_ms());
         (ttl_ms != Some(0)).then(|| Record {
+            is_ordered: false,
             collection: self.target.to_owned(),
             key: saved.row.key.clone(),
             value: saved.row.value.clone(),

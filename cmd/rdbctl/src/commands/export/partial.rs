@@ -34,12 +34,17 @@ impl PartialFile {
     }
 
     /// Leaves only the header in the file, and with `resume` its complete rows. Returns the last.
-    pub(super) fn prepare(&self, format: Format, resume: bool) -> io::Result<Option<Record>> {
+    pub(super) fn prepare(
+        &self,
+        format: Format,
+        header: &str,
+        resume: bool,
+    ) -> io::Result<Option<Record>> {
         let (length, last) =
             if resume { format.last(BufReader::new(&self.file))? } else { (0, None) };
         self.file.set_len(length)?;
         if length == 0 {
-            (&self.file).write_all(format.header().as_bytes())?;
+            (&self.file).write_all(header.as_bytes())?;
         }
         Ok(last)
     }

@@ -71,6 +71,9 @@ pub(super) struct EtcdFlags {
     /// TTL for the leases of a dump, which has only their ids.
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "from_etcd")]
     lease_ttl: Option<Duration>,
+    /// Accept a snapshot without a checksum, such as the db file of a member that stopped cleanly.
+    #[arg(long)]
+    skip_hash_check: bool,
     #[command(flatten)]
     pub(super) bump: BumpFlag,
     #[command(flatten)]
@@ -279,7 +282,7 @@ impl EtcdSource {
             let hint = "remove it, because a snapshot has the TTL of each lease";
             return Err(usage("--lease-ttl only applies to a dump".to_owned(), hint));
         }
-        Ok(Self::Snapshot(Arc::new(SnapshotFile::open(source, progress).await?)))
+        Ok(Self::Snapshot(Arc::new(SnapshotFile::open(source, flags, progress).await?)))
     }
 
     /// Whether the source is known to require credentials. A dump does not say.

@@ -47,6 +47,7 @@ struct Metered<'m> {
 impl SnapshotFile {
     pub(super) async fn open(
         source: Source,
+        flags: &super::EtcdFlags,
         progress: &mut Progress,
     ) -> Result<Self, CommandError> {
         let name = source.name().to_owned();
@@ -67,6 +68,11 @@ impl SnapshotFile {
             });
         };
 
+        if !flags.skip_hash_check {
+            index
+                .require_digest(&name)
+                .map_err(|why| crate::error::usage(why, "nothing was written"))?;
+        }
         check_lease_count(index.leases.len())?;
         for warning in index.warnings(&name) {
             progress.note(&format!("warning: {warning}"));
