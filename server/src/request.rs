@@ -91,6 +91,14 @@ impl<'r> Request<'r> {
         Ok(bytes)
     }
 
+    /// Rejects a body that the route would ignore. An empty object says nothing, and passes.
+    pub(crate) async fn reject_body(&mut self) -> Result<(), HttpError> {
+        if matches!(self.body(body::Kind::Json).await?.trim_ascii(), b"" | b"{}") {
+            return Ok(());
+        }
+        Err(HttpError::bad_request("this route takes no body, but only query parameters"))
+    }
+
     /// Runs a call with [`ServerState::execute`], which takes over the memory of the body.
     pub(crate) fn execute<T: 'static>(
         &mut self,

@@ -93,7 +93,10 @@ pub(super) fn entries() -> [(Content, u8, String); 14] {
 fn the_entries_of_cluster_version_two_never_change() {
     for (content, kind, body) in entries() {
         let payload = Payload::encode_as(PayloadFormat::Unmetered, 7, &content);
-        assert_eq!(hex::encode(&payload.0), format!("01{kind:02}{:016}{body}", 7).replace(' ', ""));
+        assert_eq!(
+            hex::encode(&payload.0),
+            format!("01{kind:02x}{:016}{body}", 7).replace(' ', "")
+        );
         assert_eq!(payload.decode(), Ok((7, content)));
     }
     for (operation, json) in decisions().into_iter().zip(DECISIONS) {

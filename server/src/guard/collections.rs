@@ -219,8 +219,8 @@ impl Guard {
         self.maintain(call, collection)
     }
 
-    /// Like [`Self::administer`], for the calls that applications make in their ordinary work. While
-    /// auth is disabled, a client's certificate is enough for those.
+    /// Like [`Self::administer`], for the calls that applications make in their ordinary work.
+    /// While auth is disabled, a client's certificate is enough for those.
     fn maintain(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
         self.checked(call, |principal| principal.may(Permission::Admin, collection, None))
     }

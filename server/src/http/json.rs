@@ -80,3 +80,10 @@ pub(crate) fn object_or_none<T: DeserializeOwned>(
 pub(crate) fn wrong(why: &str, example: &str) -> HttpError {
     HttpError::bad_request(format!("{why:.200}; send a body such as {example}"))
 }
+
+/// Distinguishes `null` from an absent field.
+pub(crate) fn present<'de, T: serde::Deserialize<'de>, D: serde::Deserializer<'de>>(
+    json: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(json).map(Some)
+}

@@ -48,7 +48,11 @@ pub(crate) struct CollectionChange {
 #[serde(deny_unknown_fields)]
 struct HistoryLimits {
     /// The size of the history.
-    #[cfg_attr(test, schemars(range(min = 1)))]
+    #[serde(default, deserialize_with = "json::present")]
+    #[cfg_attr(
+        test,
+        schemars(with = "u64", range(min = 1), skip_serializing_if = "Option::is_none")
+    )]
     max_bytes: Option<u64>,
     /// The age of the oldest change. `null` means no limit.
     #[serde(default)]
@@ -189,7 +193,8 @@ pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError>
 }
 
 /// Handles `DELETE /v1/collections/C`.
-pub(crate) async fn delete(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn delete(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.reject_body().await?;
     request.query(&[])?;
     let name = request.collection()?;
     request

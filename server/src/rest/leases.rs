@@ -57,7 +57,8 @@ pub(crate) struct LeaseInfo<'l> {
 }
 
 /// Handles `POST /v1/leases/C`.
-pub(crate) async fn grant(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn grant(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.reject_body().await?;
     let collection = request.collection()?;
     let ttl_ms = request.query(&["ttl_ms"])?.number("ttl_ms")?.ok_or_else(|| {
         HttpError::bad_request("query parameter ttl_ms is missing: give the lease's TTL")
@@ -70,7 +71,8 @@ pub(crate) async fn grant(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `POST /v1/leases/C/ID/renew`.
-pub(crate) async fn renew(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn renew(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.reject_body().await?;
     let (collection, id) = lease_in_path(&request)?;
     let renewed = request.run(|guard, call| async move {
         guard.renew_lease(call, collection, id).await.map(granted)
@@ -79,7 +81,8 @@ pub(crate) async fn renew(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `DELETE /v1/leases/C/ID`.
-pub(crate) async fn revoke(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn revoke(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.reject_body().await?;
     let (collection, id) = lease_in_path(&request)?;
     let revoked = request
         .run(|guard, call| async move { guard.revoke_lease(call, collection, id).await.map(done) });

@@ -182,7 +182,8 @@ pub(crate) async fn lock(mut request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Handles `DELETE /v1/locks/C/NAME`.
-pub(crate) async fn unlock(request: Request<'_>) -> Result<Reply, HttpError> {
+pub(crate) async fn unlock(mut request: Request<'_>) -> Result<Reply, HttpError> {
+    request.reject_body().await?;
     let lock = lock_in_path(&request)?;
     let Lifetime::Lease(lease) = request.query(&["lease"])?.lifetime()? else {
         let text = "query parameter lease is missing: give the lease that holds the lock";

@@ -408,7 +408,8 @@ async fn a_compressed_body_is_rejected_as_one() {
 #[tokio::test]
 async fn a_transfer_coding_that_would_stay_in_the_value_is_rejected() {
     let node = start().await;
-    let request = "PUT /v1/kv/c/k HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: gzip, chunked\r\n\r\n\
+    let request = "PUT /v1/kv/c/k HTTP/1.1\r\nhost: localhost\r\n\
+                   transfer-encoding: gzip, chunked\r\n\r\n\
                    1\r\nv\r\n0\r\n\r\n";
     let response = node.raw(request.as_bytes()).await;
     assert!(response.starts_with("HTTP/1.1 400 "), "{response}");

@@ -294,3 +294,19 @@ async fn a_lock_is_queued_for_taken_read_and_released() {
     assert_eq!(send(&node, "DELETE /v1/locks/c/a/b?lease=1", "").await.status, 204);
     assert!(matches!(node.fake.received.lock().last(), Some(Received::Unlock(..))));
 }
+
+#[tokio::test]
+async fn a_body_or_a_null_that_would_be_ignored_is_rejected() {
+    let node = crate::harness::start().await;
+    for (line, body) in [
+        ("DELETE /v1/collections/c", r#"{"prefix":"a/"}"#),
+        ("POST /v1/leases/c?ttl_ms=9000", r#"{"id":7}"#),
+        ("POST /v1/leases/c/7/renew", r#"{"ttl_ms":9000}"#),
+        ("DELETE /v1/leases/c/7", r#"{"keep_rows":true}"#),
+        ("DELETE /v1/locks/c/l?lease=7", r#"{"token":3}"#),
+        ("PUT /v1/collections/c", r#"{"history":{"max_bytes":null}}"#),
+    ] {
+        let response = node.send(line, &[], body.as_ref()).await;
+        assert_eq!(response.status_and_code(), (400, "bad_request"), "{line}");
+    }
+}

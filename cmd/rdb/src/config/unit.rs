@@ -16,7 +16,7 @@ const FOLDERS: [&str; 5] = [
     "lib/systemd/system",
 ];
 
-/// Returns the `RDB_*` variables of the unit below `root`, if it runs a node with the file `config`.
+/// Returns the `RDB_*` variables of the unit below `root`, if it runs a node with `config`.
 pub(super) fn variables(root: &Path, config: &Path) -> BTreeMap<String, String> {
     let texts = files(root).into_iter().filter_map(|file| text::read(&file).ok());
     let unit = texts.collect::<Vec<_>>().join("\n").replace("\\\n", " ");
@@ -95,7 +95,8 @@ mod tests {
             ("lib/systemd/system/rdb.service.d/b.conf", "Environment=RDB_HIDDEN=1"),
             (
                 "etc/systemd/system/rdb.service.d/b.conf",
-                "Environment=\"RDB_B=a b\"\n#Environment=RDB_A=2\nEnvironmentFile=-/etc/default/rdb",
+                "Environment=\"RDB_B=a b\"\n#Environment=RDB_A=2\n\
+                 EnvironmentFile=-/etc/default/rdb",
             ),
         ] {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();

@@ -6,7 +6,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::http::error::HttpError;
-use crate::http::json::{object, object_or_none, wrong};
+use crate::http::json::{object, object_or_none, present, wrong};
 
 /// All nodes of the cluster.
 #[derive(Serialize)]
@@ -86,11 +86,6 @@ pub(crate) struct SettingsChange {
     #[serde(default, deserialize_with = "present")]
     #[cfg_attr(test, schemars(with = "bool"))]
     auto_groups: Option<bool>,
-}
-
-/// Distinguishes `null` from an absent field.
-fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(json).map(Some)
 }
 
 /// A request to add a data group.
