@@ -140,7 +140,9 @@ impl Machine {
                 shard_time::hold(rows, txn, to_ms - now_ms)?;
             }
             Content::SkipTime { .. } => {}
-            Content::RaiseFloor(version) => crate::data::floor::raise(rows, txn, version)?,
+            Content::RaiseFloor { shard, version } => {
+                crate::data::floor::raise(rows, txn, shard, version)?
+            }
             Content::Assign { epoch, shards } => lifecycle::assign(rows, txn, epoch, &shards)?,
             Content::Fence { collection, config } => {
                 // The first fence wins, so repeating the step changes nothing.

@@ -41,7 +41,7 @@ pub(super) fn decisions() -> [MetaOperation; 14] {
 }
 
 /// Returns sample entries, each with its kind and its body in hex.
-pub(super) fn entries() -> [(Content, u8, String); 14] {
+pub(super) fn entries() -> [(Content, u8, String); 15] {
     let requests = ["i".into(), "c".into()];
     let part = Part {
         next: Cursor { parts: 1, row: "r".into(), requests, change: "n".into() },
@@ -84,7 +84,12 @@ pub(super) fn entries() -> [(Content, u8, String); 14] {
         (Content::Prepare(prepare), 7, format!("{:016}{:016}{:016} 00000004 000102", 1, 2, 3)),
         (Content::Close, 8, String::new()),
         (Content::SkipTime { to_ms: 5 }, 9, format!("{:016}", 5)),
-        (Content::RaiseFloor(5), 10, format!("{:016}", 5)),
+        (Content::RaiseFloor { shard: None, version: 5 }, 10, format!("{:016}", 5)),
+        (
+            Content::RaiseFloor { shard: Some(ShardId(7)), version: 5 },
+            10,
+            format!("{:016} 0007", 5),
+        ),
         step(MoveOp::Import(timed), &format!("03 {:080} 02 {:048} 00000001 0007 {:016}", 0, 0, 8)),
     ]
 }

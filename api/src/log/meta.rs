@@ -122,6 +122,8 @@ pub enum MetaOperation {
         config: ConfigVersion,
         /// The highest sequence of the group's shards, after those fences.
         highest: u64,
+        /// The same, of only the shards of the ordered collections among those drops.
+        ordered: u64,
     },
 }
 
@@ -142,7 +144,7 @@ encode_enum!(MetaOperation {
     9 => Auth(change),
     10 => Restore(step),
     OPERATION_COLLECTION => Collection(change),
-    12 => ReportVersions { group, config, highest },
+    12 => ReportVersions { group, config, highest, ordered },
 });
 
 encode_struct!(Member { name, peer, incarnation });

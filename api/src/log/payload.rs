@@ -66,9 +66,14 @@ pub enum Content {
         /// The new group time. The entry has no effect if the group has reached it.
         to_ms: u64,
     },
-    /// Makes all shards that the group serves, now or later, assign only versions above this one.
+    /// Makes shards assign only higher versions, whether the group serves them now or later.
     /// Requires cluster version 7.
-    RaiseFloor(u64),
+    RaiseFloor {
+        /// The shard, or `None` for all of them.
+        shard: Option<ShardId>,
+        /// The highest version that must not be assigned.
+        version: u64,
+    },
 }
 
 /// What a new group must know about a range of collections, and about groups that were closed.
@@ -155,7 +160,7 @@ impl Content {
             Self::Prepare(_) => KIND_PREPARE,
             Self::Close => KIND_CLOSE,
             Self::SkipTime { .. } => KIND_SKIP_TIME,
-            Self::RaiseFloor(_) => KIND_RAISE_FLOOR,
+            Self::RaiseFloor { .. } => KIND_RAISE_FLOOR,
         }
     }
 
@@ -198,7 +203,10 @@ impl Content {
             }
             Self::Close => {}
             Self::SkipTime { to_ms } => buf.put_u64(*to_ms),
-            Self::RaiseFloor(version) => buf.put_u64(*version),
+            Self::RaiseFloor { shard, version } => {
+                buf.put_u64(*version);
+                shard.iter().for_each(|shard| buf.put_u16(shard.0));
+            }
         }
     }
 
@@ -243,7 +251,11 @@ impl Content {
             }),
             KIND_CLOSE => Self::Close,
             KIND_SKIP_TIME => Self::SkipTime { to_ms: reader.u64("group time")? },
-            KIND_RAISE_FLOOR => Self::RaiseFloor(reader.u64("version floor")?),
+            KIND_RAISE_FLOOR => {
+                let version = reader.u64("version floor")?;
+                let shard = (!reader.is_empty()).then(|| reader.u16("shard")).transpose()?;
+                Self::RaiseFloor { shard: shard.map(ShardId), version }
+            }
             _ => return Err(Malformed::UnknownTag { field: "payload kind", tag: kind.into() }),
         })
     }

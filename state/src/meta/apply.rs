@@ -85,8 +85,13 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
         MetaOperation::BeginDrop { name } => begin_drop(state, name),
         MetaOperation::AckFence { collection, group } => ack_fence(state, *collection, *group),
         MetaOperation::AckSwept { collection, group } => ack_swept(state, *collection, *group),
-        MetaOperation::ReportVersions { group, config, highest } => {
-            report_versions(state, *group, *config, *highest)
+        MetaOperation::ReportVersions { group, config, highest, ordered } => {
+            if !state.has_version_floor() || !state.groups.contains(group) {
+                return bare(Verdict::Mismatch);
+            }
+            let versions = &mut Arc::make_mut(&mut state.sharding).dropped_versions;
+            versions.record(*group, *config, *highest, *ordered);
+            Step { changes: vec![MetaChange::Sharding], ..bare(Verdict::Done) }
         }
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
         MetaOperation::Change(change) => change_topology(state, change),
@@ -312,19 +317,6 @@ fn ack_fence(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {
     Arc::make_mut(&mut state.collections).remove(&name);
     advance(state);
     done(id, vec![MetaChange::Counters, MetaChange::Collection(name), MetaChange::Drop(id)])
-}
-
-fn report_versions(
-    state: &mut MetaState,
-    group: GroupId,
-    config: ConfigVersion,
-    highest: u64,
-) -> Step {
-    if !state.has_version_floor() || !state.groups.contains(&group) {
-        return bare(Verdict::Mismatch);
-    }
-    Arc::make_mut(&mut state.sharding).dropped_versions.record(group, config, highest);
-    Step { changes: vec![MetaChange::Sharding], ..bare(Verdict::Done) }
 }
 
 fn ack_swept(state: &mut MetaState, id: CollectionId, group: GroupId) -> Step {

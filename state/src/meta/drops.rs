@@ -1,17 +1,22 @@
 //! Decides what a data group does next for the collections that are being dropped.
 //!
-//! Each group fences the collection, and reports its highest version. Once all have reported, each
-//! raises its version floor to the highest report, and only then acknowledges the fence. The last
-//! acknowledgment frees the name.
+//! Each group fences the collection, and reports its highest versions. Once all have reported, each
+//! raises a version floor, and only then acknowledges the fence. The last acknowledgment frees the
+//! name.
+//!
+//! The floor is for the shards that the name would have with the other layout: all of them after an
+//! ordered collection, and one after a hashed one. No others are raised, so that long revisions do
+//! not spread to unrelated collections.
 //!
 //! # Invariants
 //!
-//! * M10: from cluster version 7 on, a name is free only once every shard assigns higher versions
-//!   than the dropped collection ever had.
+//! * M10: from cluster version 7 on, a name is free only once its keys get higher versions in either
+//!   layout than they had in the dropped collection.
 
 use std::collections::BTreeMap;
 
-use api::{CollectionId, ConfigVersion, Content, GroupId, MetaOperation, version};
+use api::collection::Layout;
+use api::{CollectionId, ConfigVersion, Content, GroupId, MetaOperation, ShardId, version};
 use disk::Fault;
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +26,10 @@ use crate::read::view::View;
 /// What the groups have reported about the versions of dropped collections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DroppedVersions {
-    /// The highest version of any report.
+    /// An upper bound on the versions of all dropped collections.
     pub highest: u64,
+    /// An upper bound on those of the ordered ones.
+    pub ordered: u64,
     /// For each group, the config up to which its reports cover the drops.
     pub reported: BTreeMap<GroupId, ConfigVersion>,
 }
@@ -42,8 +49,15 @@ impl DroppedVersions {
         *self == Self::default()
     }
 
-    pub(super) fn record(&mut self, group: GroupId, config: ConfigVersion, highest: u64) {
+    pub(super) fn record(
+        &mut self,
+        group: GroupId,
+        config: ConfigVersion,
+        highest: u64,
+        ordered: u64,
+    ) {
         self.highest = self.highest.max(highest);
+        self.ordered = self.ordered.max(ordered);
         let reported = self.reported.entry(group).or_default();
         *reported = config.max(*reported);
     }
@@ -77,25 +91,80 @@ impl MetaState {
         }
 
         if self.has_version_floor() && self.groups.contains(&group) {
-            let versions = &self.sharding.dropped_versions;
-            let pending = self.dropping().map(|(_, drop)| drop.config);
-            let fenced =
-                pending.filter(|config| left_out.is_none_or(|first| *config < first)).max();
-            if let Some(config) = fenced.filter(|config| *config > versions.of(group)) {
-                let highest = state.highest_version();
-                let report = MetaOperation::ReportVersions { group, config, highest };
+            if let Some(report) = self.version_report(group, state, left_out)? {
                 return Ok(DropStep::Report(vec![report]));
             }
 
+            let versions = &self.sharding.dropped_versions;
             let reported_by_all = self.groups.iter().map(|group| versions.of(*group)).min();
             unfenced.retain(|(_, config)| Some(*config) <= reported_by_all);
-            if !unfenced.is_empty() && state.version_floor()? < versions.highest {
-                return Ok(DropStep::Propose(vec![Content::RaiseFloor(versions.highest)]));
+            let raises = self.missing_floors(state, &unfenced)?;
+            if !raises.is_empty() {
+                return Ok(DropStep::Propose(raises));
             }
         }
 
         let acknowledge =
             |(collection, _): (CollectionId, _)| MetaOperation::AckFence { collection, group };
         Ok(DropStep::Report(unfenced.into_iter().map(acknowledge).collect()))
+    }
+
+    /// Returns the group's report on the drops before the config `unfenced_from`, if one is due.
+    fn version_report(
+        &self,
+        group: GroupId,
+        state: &View,
+        unfenced_from: Option<ConfigVersion>,
+    ) -> Result<Option<MetaOperation>, Fault> {
+        let is_fenced = |config: &ConfigVersion| unfenced_from.is_none_or(|first| *config < first);
+        let latest = self.dropping().map(|(_, drop)| drop.config).filter(is_fenced).max();
+        let reported = self.sharding.dropped_versions.of(group);
+        let Some(config) = latest.filter(|config| *config > reported) else { return Ok(None) };
+
+        let mut ordered = 0;
+        for (_, layout, shard) in self.dropping_names() {
+            if layout == Layout::Ordered {
+                ordered = ordered.max(state.highest_version(Some(shard))?);
+            }
+        }
+        let highest = state.highest_version(None)?;
+        Ok(Some(MetaOperation::ReportVersions { group, config, highest, ordered }))
+    }
+
+    /// Returns the entries that raise the floors which these drops need, and `state` lacks.
+    fn missing_floors(
+        &self,
+        state: &View,
+        drops: &[(CollectionId, ConfigVersion)],
+    ) -> Result<Vec<Content>, Fault> {
+        if drops.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let versions = &self.sharding.dropped_versions;
+        let is_due = |collection| drops.iter().any(|(id, _)| *id == collection);
+        let mut floors = BTreeMap::new();
+        for (_, layout, shard) in self.dropping_names().filter(|(id, ..)| is_due(*id)) {
+            match layout {
+                Layout::Ordered => floors.insert(None, versions.ordered),
+                Layout::Hashed => floors.insert(Some(shard), versions.highest),
+            };
+        }
+
+        let mut raises = Vec::new();
+        for (shard, version) in floors {
+            if state.version_floor(shard)? < version {
+                raises.push(Content::RaiseFloor { shard, version });
+            }
+        }
+        Ok(raises)
+    }
+
+    /// The collections that are being dropped, each with the shard of its name as an ordered one.
+    fn dropping_names(&self) -> impl Iterator<Item = (CollectionId, Layout, ShardId)> {
+        let dropping = self.collections.iter().filter(|(_, collection)| collection.dropping);
+        dropping.map(|(name, collection)| {
+            (collection.id, collection.settings.layout, Layout::Ordered.shard(name, b""))
+        })
     }
 }

@@ -95,7 +95,10 @@ fn describe_payload(group: GroupId, payload: &Payload) -> Result<Described, Malf
         Content::Prepare(prepare) => ("prepare", 0, sharding::preparation(&prepare)),
         Content::Close => ("close", 0, String::new()),
         Content::SkipTime { to_ms } => ("skip_time", 0, format!("to {to_ms}")),
-        Content::RaiseFloor(version) => ("raise_floor", 0, format!("to version {version}")),
+        Content::RaiseFloor { shard, version } => {
+            let shards = shard.map_or("all shards".to_owned(), |shard| format!("shard {shard}"));
+            ("raise_floor", 0, format!("{shards} to version {version}"))
+        }
     };
     Ok(Described { time_ms: Some(time_ms), kind, commands, detail, ..Described::default() })
 }
@@ -127,7 +130,7 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             MetaOperation::AckFence { collection, group } => {
                 format!("collection {collection} fenced in group {group}")
             }
-            MetaOperation::ReportVersions { group, config, highest } => {
+            MetaOperation::ReportVersions { group, config, highest, .. } => {
                 format!("group {group} is at version {highest} after the drops of config {config}")
             }
             MetaOperation::AckSwept { collection, group } => {

@@ -1,8 +1,12 @@
 //! Tests the initial state of an added group, and what remains after the last groups are removed.
 
-use api::{ApplyError, CollectionId, CommandResult, Verdict};
+use api::collection::{CatalogChange, Layout, Settings};
+use api::topology::TopologyChange;
+use api::{ApplyError, CollectionId, CommandResult, MetaOperation, Verdict};
 
-use super::cluster::{Cluster, append, assert_stale, first, in_every_stage};
+use super::cluster::{Cluster, SHARDS, append, assert_stale, first, in_every_stage};
+
+const HIGHEST: u64 = 50;
 
 /// Completes a move before any other pending work, and restarts the meta group.
 fn shift_first(cluster: &mut Cluster, shards: &str, to: u32) {
@@ -115,17 +119,21 @@ fn without_groups_collections_stay_and_a_drop_ends_at_once() {
     assert_eq!(cluster.write(0, 1, append("a")).1.number, 3);
 }
 
+/// Enables version floors, and gives shard 1023 of group 2 the version `HIGHEST`. Returns a name
+/// whose ordered collection is in `shard`.
+fn prepare_floors(cluster: &mut Cluster, shard: u16) -> String {
+    let raise = TopologyChange::RaiseTo(api::version::VERSION_FLOOR);
+    cluster.meta.run(MetaOperation::Change(raise));
+    cluster.group(2).assign(1, &Vec::from_iter(512..1024));
+    while cluster.write(1023, 1, append("a")).1.number < HIGHEST {}
+
+    let is_in_shard = |name: &String| Layout::Ordered.shard(name, b"").0 == shard;
+    (0..).map(|number| format!("c{number}")).find(is_in_shard).unwrap()
+}
+
 /// M10.
 #[test]
-fn after_a_drop_all_shards_are_above_its_versions_whichever_groups_come_and_go() {
-    const HIGHEST: u64 = 50;
-    let begin = |cluster: &mut Cluster| {
-        let raise = api::topology::TopologyChange::RaiseTo(api::version::VERSION_FLOOR);
-        cluster.meta.run(api::MetaOperation::Change(raise));
-        cluster.group(2).assign(1, &Vec::from_iter(512..1024));
-        while cluster.write(1023, 1, append("a")).1.number < HIGHEST {}
-        cluster.begin_drop("books");
-    };
+fn a_drop_raises_the_shards_of_the_other_layout_whichever_groups_come_and_go() {
     let changes: [fn(&mut Cluster); 3] = [
         |_| {},
         |cluster| {
@@ -138,15 +146,26 @@ fn after_a_drop_all_shards_are_above_its_versions_whichever_groups_come_and_go()
         },
     ];
 
-    for change in changes {
-        in_every_stage(begin, |cluster, ()| {
-            change(cluster);
-            cluster.settle();
-            cluster.meta.reopen();
-            let again = cluster.create("books");
-            for shard in super::cluster::SHARDS {
-                assert!(cluster.write(shard, again, append("a")).1.number > HIGHEST, "{shard}");
-            }
-        });
+    for (settings, own_shard, raised) in [
+        (Settings::ORDERED, 1023, &SHARDS[..]),
+        (Settings::default(), 64, &[64, 1023]),
+        (Settings::ORDERED, 64, &[1023]),
+    ] {
+        let begin = |cluster: &mut Cluster| {
+            let name = prepare_floors(cluster, own_shard);
+            cluster.meta.run(CatalogChange::Create { name: name.clone(), settings }.into());
+            cluster.begin_drop(&name);
+        };
+        for change in changes {
+            in_every_stage(begin, |cluster, ()| {
+                change(cluster);
+                cluster.settle();
+                cluster.meta.reopen();
+                for shard in SHARDS {
+                    let version = cluster.write(shard, 1, append("a")).1.number;
+                    assert_eq!(version > HIGHEST, raised.contains(&shard), "shard {shard}");
+                }
+            });
+        }
     }
 }
