@@ -141,8 +141,9 @@ async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, 
         restart::on_bus_error(&node).map_err(Failure::cannot("catch SIGBUS"))?;
     }
     follow_seeds(&node, &config);
-    if let Some(records) = records {
-        tokio::spawn(records.keep(Arc::clone(&node)));
+    match records {
+        Some(records) => drop(tokio::spawn(records.keep(Arc::clone(&node)))),
+        None => tracing::info!("{}", record::NO_PLACE),
     }
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
 

@@ -6,7 +6,7 @@
 //!
 //! Rows with a TTL are sent over HTTP, where the response confirms that the node applied the TTL.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use client::collections::Layout;
@@ -35,10 +35,10 @@ pub(crate) struct RowWriter {
     stream: Stream,
     client: Client,
     requests: Semaphore,
-    /// The layout that all collections must have. Without it, existing ones keep theirs.
+    /// The layout that all collections must have, whatever their rows say.
     layout: Option<Layout>,
-    /// The collections that need not be created.
-    known: BTreeSet<String>,
+    /// The layouts of the existing collections, once they were needed.
+    existing: Option<BTreeMap<String, Layout>>,
     /// The number of rows that are sent at once.
     window: usize,
     /// Whether only absent keys are written.
@@ -54,7 +54,7 @@ impl RowWriter {
             client: client.clone(),
             requests: Semaphore::new(REQUESTS_MAX),
             layout,
-            known: BTreeSet::new(),
+            existing: None,
             window: WINDOW_ROWS_MAX,
             keeps_existing: false,
             native_bytes_max: usize::MAX,
@@ -62,21 +62,36 @@ impl RowWriter {
     }
 
     /// Creates the batch's collections with the requested layout, or else with that of their rows.
+    /// Fails if one exists with the other layout.
     pub(crate) async fn create_collections(&mut self, rows: &[Record]) -> Result<(), CommandError> {
         for row in rows {
-            let name = &row.collection;
-            let layout = self.layout.or(row.is_ordered.then_some(Layout::Ordered));
-            let Some(layout) = layout.filter(|_| !self.known.contains(name)) else { continue };
+            let Some(layout) = self.layout.or(row.is_ordered.then_some(Layout::Ordered)) else {
+                continue;
+            };
+            if let Err(error) = self.ensure_collection(&row.collection, layout).await {
+                let mut failure = failure_of(row, &error);
+                if self.layout.is_none() && error.code() == Some("layout_mismatch") {
+                    "drop the collection to get the layout of the export, or pass --layout hashed"
+                        .clone_into(&mut failure.hint);
+                }
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
 
-            // A role may be allowed to write an existing collection, but not to create it.
-            if self.layout.is_none() {
-                let existing = self.client.list_collections().await;
-                self.known.extend(existing.map_err(|error| failure_of(row, &error))?);
+    /// Looks before it creates, because a role may be allowed to write a collection, but no more.
+    async fn ensure_collection(&mut self, name: &str, layout: Layout) -> Result<(), Error> {
+        let existing = match &mut self.existing {
+            Some(existing) => existing,
+            unknown => {
+                let all = self.client.collections().await?;
+                unknown.insert(all.into_iter().map(|it| (it.name, it.layout)).collect())
             }
-            if self.known.insert(name.clone()) {
-                let created = self.client.create_collection_with(name, layout, None);
-                created.await.map_err(|error| failure_of(row, &error))?;
-            }
+        };
+        if existing.get(name) != Some(&layout) {
+            self.client.create_collection_with(name, layout, None).await?;
+            existing.insert(name.to_owned(), layout);
         }
         Ok(())
     }

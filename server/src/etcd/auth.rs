@@ -47,7 +47,10 @@ async fn log_in(store: &Store, request: AuthenticateRequest) -> Result<Option<St
     let AuthenticateRequest { name, password } = request;
     // A client that is told that auth is disabled goes on without its token.
     if Token::is_own_secret(password.as_bytes()) && auth_store(store)?.is_none() {
-        store.state.confirm_auth().await?;
+        match store.state.confirm_auth().await {
+            Err(error) if error.code == ErrorCode::UnknownToken => return Ok(None),
+            confirmed => confirmed?,
+        }
     }
 
     let stored = {

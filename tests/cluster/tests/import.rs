@@ -82,6 +82,9 @@ async fn an_export_keeps_layouts_unless_the_import_chooses_one() {
             cluster.shell("for name in h o; do rdbctl collections drop $name --yes; done").ok();
             cluster.shell(&format!("rdbctl import {file} {flag}")).ok();
             assert_eq!(layouts().await, expected, "{file} {flag}");
+            if !flag.is_empty() {
+                cluster.shell(&format!("rdbctl import {file}")).fails(6, "--layout hashed");
+            }
         }
     }
 }

@@ -22,6 +22,10 @@ use crate::dev::marker;
 /// How often a member records itself again, because its CA may be replaced while it runs.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What a node without a place for its records logs.
+pub(super) const NO_PLACE: &str = "XDG_STATE_HOME is no writable directory outside the data, so \
+    this node would not notice if its data directory went missing";
+
 /// The length of the CA's digest in a file name.
 const DIGEST_BYTES: usize = 8;
 
