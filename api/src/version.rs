@@ -25,7 +25,8 @@ pub const MINIMUM: u32 = 6;
 /// From this version on, a drop raises the versions of all shards above those of its collection.
 pub const VERSION_FLOOR: u32 = 7;
 
-const LATEST: u32 = 7;
+/// The highest version of this release. Use [`latest`], which tests can raise.
+pub const LATEST: u32 = 7;
 
 /// Returns the highest version that this build supports.
 pub fn latest() -> u32 {

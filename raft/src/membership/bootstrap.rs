@@ -24,7 +24,6 @@
 //!   except by a restore.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -151,8 +150,8 @@ pub fn decide(
     {
         return Next::Wait(format!(
             "{name} belongs to a cluster or knows of one, so no second one is bootstrapped; \
-             waiting for a member to respond. If that cluster is permanently gone, follow the \
-             advice in the log of {name}, and restart the empty nodes"
+             waiting for a member to respond. If that cluster is permanently gone, restart the \
+             empty nodes"
         ));
     }
 
@@ -232,21 +231,24 @@ pub(super) fn next_step(node: &Node, responses: &HelloResponses) -> Next {
     if let Some(cluster) = node.former_cluster {
         return decide_after_removal(cluster, responses);
     }
-
-    let is_empty = |hello: &peer::HelloResponse| hello.state() == State::Empty;
-    let all_empty = responses.values().all(|hello| hello.as_ref().is_some_and(is_empty));
-    if let Some(veto) = veto(node).filter(|_| all_empty) {
-        return Next::Wait(veto.to_owned());
-    }
-
     let me = node.registry.identity();
     decide(&me, &node.peers.seeds(), &node.options.initial_members, responses)
 }
 
-/// Returns why this node keeps all seeds from bootstrapping a cluster, if it does (F8).
-pub(super) fn veto(node: &Node) -> Option<&str> {
-    let is_restore = node.options.restoring.is_some() || node.sees_restore.load(Ordering::Relaxed);
-    node.options.bootstrap_veto.as_deref().filter(|_| !is_restore)
+/// Returns the reason of this node or of a seed against a new, empty cluster, if all are empty.
+fn veto(node: &Node, responses: &HelloResponses) -> Option<String> {
+    let is_empty = |hello: &peer::HelloResponse| hello.state() == State::Empty;
+    if !responses.values().all(|hello| hello.as_ref().is_some_and(is_empty)) {
+        return None;
+    }
+
+    node.options.bootstrap_veto.clone().or_else(|| {
+        let seed = responses.values().flatten().find(|hello| !hello.bootstrap_veto.is_empty())?;
+        Some(format!(
+            "no cluster is bootstrapped, because of {}: {}",
+            seed.name, seed.bootstrap_veto
+        ))
+    })
 }
 
 /// Returns the backup that this node or one of its seeds restores.
@@ -266,8 +268,10 @@ pub(crate) async fn search(node: &Node) {
 
         let responses = node.greet_all().await;
         let backup = backup_to_restore(node, &responses);
-        node.sees_restore.store(backup.is_some(), Ordering::Relaxed);
-        let next = next_step(node, &responses);
+        let next = match veto(node, &responses) {
+            Some(veto) if backup.is_none() && node.former_cluster.is_none() => Next::Wait(veto),
+            _ => next_step(node, &responses),
+        };
         let all_empty = matches!(next, Next::Bootstrap(_)) && !node.peers.knows_member();
         // Members beyond the seeds get time to send a hello (F5).
         empty_since = empty_since.or(Some(Instant::now())).filter(|_| all_empty);

@@ -120,9 +120,8 @@ impl Founding for MembershipService {
                     peer.contact.called(incarnation, caller.topology_version);
                     peer.set_address(&caller.address);
                 }
-                hello.knows_member = node.peers.knows_member()
-                    || node.former_cluster.is_some()
-                    || bootstrap::veto(node).is_some();
+                hello.knows_member = node.peers.knows_member() || node.former_cluster.is_some();
+                hello.bootstrap_veto = node.options.bootstrap_veto.clone().unwrap_or_default();
             }
         }
         Ok(Response::new(hello))

@@ -113,8 +113,6 @@ pub struct Node {
     pub(crate) is_asking: AtomicBool,
     /// Whether this process has finished a round of hellos, and so knows which others run.
     pub(crate) has_greeted: AtomicBool,
-    /// Whether this empty node has seen a seed that restores a backup, in its last round of hellos.
-    pub(crate) sees_restore: AtomicBool,
     /// Limits the concurrent scans of hashed collections, which hold a page from each group.
     pub(crate) scans: Semaphore,
     /// Like `scans`, for the operator and for the reads of the admin API.
@@ -168,7 +166,6 @@ impl Node {
             draining: AtomicBool::new(false),
             is_asking: AtomicBool::new(false),
             has_greeted: AtomicBool::new(false),
-            sees_restore: AtomicBool::new(false),
             scans: Semaphore::new(SCANS_MAX),
             admin_scans: Arc::new(Semaphore::new(SCANS_MAX)),
             reads: scheduler::ReadScheduler::new(available_parallelism().map_or(1, usize::from)),

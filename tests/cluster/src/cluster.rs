@@ -122,6 +122,14 @@ impl Cluster {
         self.options.binary.clone().unwrap_or_else(binary::path)
     }
 
+    /// Leaves nodes that start from now on no place for the record of their cluster, as in a pod.
+    /// Wiped nodes may then bootstrap another one.
+    pub fn keep_no_records(&self) {
+        let records = self.directory().join("records");
+        fs::remove_dir_all(&records).expect("the nodes have created their records");
+        fs::write(records, "").expect("a file can take the folder's place");
+    }
+
     /// Runs `rdb dev` and waits for nothing.
     pub fn spawn_dev(&mut self, args: &[&str]) {
         assert!(self.dev.is_none(), "rdb dev runs already");

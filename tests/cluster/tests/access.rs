@@ -22,7 +22,7 @@ fn status(cluster: &Cluster, base: &str, request: &str, arguments: &str) -> Stri
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_machines_need_a_certificate_and_only_the_operator_administers() {
-    let cluster = Cluster::start_with(Options::default().nodes(1)).await;
+    let cluster = Cluster::start().await;
     let proxy = Proxy::for_cluster(&cluster).await;
     let app = Leaf { role: Some("client"), ..Leaf::node("app") };
     let app = TestCa::of(&cluster).issue("app", &app);
@@ -57,8 +57,9 @@ async fn a_token_is_never_served_as_anonymous() {
     let put = |token| status(&cluster, base, "PUT /v1/kv/c/k", &format!("--oauth2-bearer {token}"));
     assert_eq!(put("of-an-intermediary"), "204");
     assert_eq!(put("rdb_1234"), "401");
-    let login = r#"-d '{"name":"app","password":"rdb_1234"}'"#;
-    assert_eq!(status(&cluster, base, "POST /v3/auth/authenticate", login), "401");
+    let login = r#"{"name":"app","password":"rdb_1234"}"#;
+    let refused = cluster.node(0).client.request("POST", "/v3/auth/authenticate", login).await;
+    assert!(refused.unwrap().text().contains("authentication failed"));
 
     // Without the meta group, the node cannot know that auth is still disabled.
     cluster.nodes[1..].iter().for_each(tests::Node::kill);

@@ -96,7 +96,8 @@ async fn a_snapshot_with_auth_closes_every_node_of_the_restored_cluster() {
         format!("{} --cacert {}", etcdctl(cluster.node(0).client.base()), cluster.ca.display());
     cluster.shell(&format!("{ctl} --user admin:{} snapshot save own.db", token.trim())).ok();
     wipe(&cluster);
-    restore(&cluster, "own.db").await;
+    cluster.shell(&format!("{RESTORE} own.db")).ok();
+    cluster.node(0).start_ready(WAIT_MAX).await;
     wait_unauthorized(&cluster.node(1).client).await;
     assert!(cluster.operator().kv("etcd").get("secret").await.unwrap().is_some());
     Store::of_etcd(&Etcd::restore(&cluster.root().join("own.db"))).put("open", "1", 0).await;

@@ -231,6 +231,7 @@ async fn second_cluster_stops_serving_and_rejoins_after_a_wipe() {
     let mut fixture = Fixture::start().await;
     let value = fixture.put_large_row().await;
     fixture.wipe(0);
+    fixture.cluster.keep_no_records();
     fixture.relays[0].set(Mode::Closed);
     fixture.start_node(0, &[0]);
     fixture.node(0).wait_ready(WAIT_MAX).await;

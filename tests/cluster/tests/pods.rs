@@ -40,6 +40,7 @@ fn set_addresses(cluster: &mut Cluster, current: usize) {
 async fn four_pods() -> Cluster {
     let mut cluster = Cluster::start_with(Options::default().nodes(1).groups(1).replicas(5)).await;
     cluster.kill_all();
+    cluster.keep_no_records();
     cluster.node(0).wipe();
     cluster.set_seeds(0, &[0]);
     for _ in 1..4 {

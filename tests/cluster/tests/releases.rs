@@ -67,7 +67,7 @@ fn start_with(nodes: &mut [Node], program: &Path) {
 }
 
 async fn has_voters(cluster: &Cluster, voters: usize) {
-    cluster.wait_overview("the latest version", |it| it.level == api::version::latest()).await;
+    cluster.wait_overview("the minimum version", |it| it.level >= api::version::MINIMUM).await;
     let overview = cluster.wait_idle().await;
     for gid in cluster.groups() {
         assert_eq!(cluster.voters(gid).await.len(), voters, "group {gid}: {overview:?}");

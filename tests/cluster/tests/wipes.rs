@@ -119,6 +119,7 @@ async fn three_wiped_nodes_of_five_do_not_bootstrap_and_heal_when_one_is_restore
     cluster.kill_all();
     let kept = cluster.root().join("kept");
     copy_directory(&cluster.node(0).data, &kept).unwrap();
+    cluster.keep_no_records();
     cluster.nodes[..3].iter().for_each(Node::wipe);
     cluster.nodes.iter().for_each(Node::start);
     assert_no_bootstrap(&cluster.nodes[..3]).await;
@@ -152,6 +153,7 @@ async fn three_wiped_nodes_of_five_do_not_bootstrap_and_heal_when_one_is_restore
 async fn four_wiped_nodes_do_not_bootstrap_while_the_fifth_is_away_or_back() {
     let mut cluster = Cluster::start().await;
     cluster.kill_all();
+    cluster.keep_no_records();
     let (fifth, wiped) = cluster.nodes.split_first().unwrap();
     wiped.iter().for_each(Node::wipe);
     wiped.iter().for_each(Node::start);
@@ -219,7 +221,9 @@ async fn empty_directories_become_a_new_cluster_only_when_all_records_are_delete
     let (kept, deleted): (Vec<_>, Vec<_>) = files().into_iter().partition(is_of_last);
     deleted.iter().for_each(|file| fs::remove_file(file).unwrap());
     cluster.nodes.iter().for_each(Node::start);
-    last.wait_reason(&[&cluster.cluster_id, kept[0].to_str().unwrap()], READY_MAX).await;
+    for node in &cluster.nodes {
+        node.wait_reason(&[&cluster.cluster_id, kept[0].to_str().unwrap()], READY_MAX).await;
+    }
     assert_no_bootstrap(&cluster.nodes).await;
 
     last.kill();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use api::cluster::{Overview, WarningCode};
-use api::version::{MINIMUM, PREVIOUS_RELEASE};
+use api::version::{LATEST, PREVIOUS_RELEASE};
 use serde_json::{Value, json};
 use tests::deadline::until;
 use tests::workload::Workload;
@@ -16,8 +16,8 @@ use tokio::time::sleep;
 use super::{AS_OPERATOR, READY_MAX, wait_until_status_names_as_too_old};
 use crate::backup::coordination::ok;
 
-const OLD_VERSION: u32 = MINIMUM;
-const NEW_VERSION: u32 = MINIMUM + 1;
+const OLD_VERSION: u32 = LATEST;
+const NEW_VERSION: u32 = LATEST + 1;
 const NEW_RELEASE: &str = env!("CARGO_PKG_VERSION");
 const WAIT_MAX: Duration = Duration::from_secs(90);
 /// The wait of the tests in which the version rises by itself.

@@ -49,7 +49,12 @@ async fn rolling_upgrade_keeps_all_writes() {
         }
         match part {
             "most" => use_the_old_features(&cluster).await,
-            _ => has_voters(&cluster, NODES).await,
+            _ => {
+                has_voters(&cluster, NODES).await;
+                cluster.rdbctl_eventually("cluster finish-upgrade").await;
+                assert_eq!(cluster.overview().await.level, api::version::LATEST);
+                several_of_everything(cluster.node(0), 91).await;
+            }
         }
         load.wait_acknowledged(100, PROGRESS_MAX).await;
         let (write_log, proxied) = (load.finish().await, proxied.finish().await);

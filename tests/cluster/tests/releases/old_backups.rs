@@ -20,7 +20,7 @@ async fn a_backup_of_0_2_restores_and_0_2_rejects_one_of_format_2() {
     let verified: Value =
         old.shell(&format!("rdbctl backup verify {} -o json", file.display())).json();
     assert_eq!(verified["backup"]["format"], 1);
-    let rows = old.shell("rdbctl export").ok();
+    let rows = old.shell(&format!("{} export", rdbctl.display())).ok();
     drop(old);
     let new = Cluster::start_with(Options::default().nodes(1).restored(&file, &[])).await;
     assert_eq!(new.shell("rdbctl export").ok(), rows);
