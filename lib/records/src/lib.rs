@@ -201,14 +201,22 @@ impl<'s> Sink<'s> {
         })
     }
 
-    /// Notes a field or column that is not imported. Fails if it seems to hold TTLs.
+    /// Notes a field or column that is not imported. Fails if it seems to hold TTLs or leases.
     fn leave_out(&mut self, kind: &str, name: &str) -> Result<(), String> {
         let is_ttl = TTL_NAMES.iter().any(|ttl| ttl.eq_ignore_ascii_case(name));
+        let is_lease = name.eq_ignore_ascii_case("lease");
         let name = quoted(name);
         if is_ttl && !self.options.drop_ttls {
             return Err(format!(
                 "the {kind} {name} is not imported, so its rows would never expire; \
                  use JSON lines with the field ttl_ms, or pass --drop-ttls"
+            ));
+        }
+
+        if is_lease && !self.options.keep_leased {
+            return Err(format!(
+                "the {kind} {name} is not imported, so its rows would outlive their leases; \
+                 remove them, or pass --keep-leased"
             ));
         }
 

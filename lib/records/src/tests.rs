@@ -403,6 +403,13 @@ fn a_ttl_is_dropped_only_on_request() {
 }
 
 #[test]
+fn a_column_of_leases_is_dropped_only_on_request() {
+    let file = "key,value,Lease\na,1,7";
+    assert_eq!(fails(file, "", "--keep-leased"), 0);
+    assert_eq!(rows(file, "--keep-leased"), ["a=1"]);
+}
+
+#[test]
 fn a_dump_that_a_limit_has_cut_fails() {
     fails(r#"{"header":{"revision":3},"kvs":[{"key":"YQ=="}],"more":true}"#, "", "incomplete");
 }
