@@ -80,7 +80,7 @@ start_unit() {
         install -d -m 700 -o "${user:-root}" -g "${group:-root}" "/var/lib/$directory"
     done
     variables=$(unit_setting <(cat "$unit" /etc/systemd/system/"$name".service.d/*.conf 2>/dev/null) \
-        Environment | xargs)
+        Environment | tr '\n' ' ')
     unit_setting "$unit" ExecStart | sed "s/^/umask ${mask:-022}; exec /" >"/run/$name.sh"
     spawn "$name" "$(unit_setting "$unit" Type)" "exec setpriv --reuid ${user:-root} \
         --regid ${group:-root} --init-groups env -i -C / NOTIFY_SOCKET=/run/$name.notify \

@@ -25,7 +25,8 @@ class Operator:
         self.folder = Path(tempfile.mkdtemp())
         (self.folder / "deploy").symlink_to(ROOT / "deploy")
         image = {"repository": "localhost/rdb", "tag": "first"}
-        (self.folder / "rdb.yaml").write_text(json.dumps({"image": image} | (values or {})))
+        required = {"image": image, "auth": {"enabled": False}}
+        (self.folder / "rdb.yaml").write_text(json.dumps(required | (values or {})))
         self.env = os.environ | {"KUBECONFIG": shutil.copy(os.environ["KUBECONFIG"], self.folder)}
         self.shell(f"kubectl config set-context --current --namespace {release.namespace}")
 

@@ -18,7 +18,7 @@ class Rollback(unittest.TestCase):
 
         with Release("rollback") as release:
             image = {"repository": "localhost/rdb", "tag": LAST_RELEASE}
-            operator = Operator(release, {"image": image})
+            operator = Operator(release, {"image": image, "auth": {}})
             operator.shell(f"helm package {CHART}")
             release.install({"image.tag": LAST_RELEASE}, old_chart(LAST_RELEASE))
             self.assert_runs(release, LAST_RELEASE)

@@ -175,7 +175,7 @@ class Values(unittest.TestCase):
         values = (ROOT / CHART / "values.yaml").read_text()
         sections = set(re.findall(r"^(\w+):(?: \{\}| \[\])?$", values, re.MULTILINE))
         # Null is how Helm's users remove the first two, and the others have required values.
-        sections -= {"resources", "podSecurityContext", "image", "tls"}
+        sections -= {"resources", "podSecurityContext", "image", "tls", "auth"}
         self.assertEqual(render_file("".join(f"{name}:\n" for name in sections)), render_file(""))
 
     def test_removed_values_that_an_upgrade_reuses_have_no_effect(self):

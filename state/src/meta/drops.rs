@@ -10,8 +10,8 @@
 //!
 //! # Invariants
 //!
-//! * M10: from cluster version 7 on, a name is free only once its keys get higher versions in either
-//!   layout than they had in the dropped collection.
+//! * M10: from cluster version 7 on, a name is free only once its keys get higher versions in
+//!   either layout than they had in the dropped collection.
 
 use std::collections::BTreeMap;
 

@@ -39,7 +39,7 @@ async fn other_machines_need_a_certificate_and_only_the_operator_administers() {
             ("GET /v1/kv/c/k", "-H 'Forwarded: for=192.0.2.1'", "503"),
             ("GET /v1/kv/c/k", "-H 'X-Forwarded-For: 127.0.0.1'", "503"),
             ("GET /v1/status", REMOTE, "200"),
-            ("POST /v1/collections/c/compact", &format!("{client} -d '{{\"revision\":1}}'"), "200"),
+            ("POST /v1/collections/c/compact", &format!("{client} -d '{{\"revision\":1}}'"), "204"),
             ("POST /v1/backups?format=2", &client, "503"),
             ("DELETE /v1/collections/c", &client, "503"),
             ("DELETE /v1/collections/c", &operator, "204"),
