@@ -68,6 +68,7 @@ pub(super) fn read(directory: &Path, checkpointed: Option<Checkpoint>) -> Result
     let length = fs::metadata(&path).or_fault("measure journal", &path)?.len();
 
     let content = read_content(|buffer, offset| file.read_exact_at(buffer, offset));
+    let content = content.or_fault("read journal", &path)?;
     let slots = parse(&content, checkpointed);
     let mut damage = collect(&slots, &mut batches).err();
     if length != FILE_BYTES as u64 {
@@ -76,15 +77,22 @@ pub(super) fn read(directory: &Path, checkpointed: Option<Checkpoint>) -> Result
     Ok(Replay { batches, damage: damage.map(damaged) })
 }
 
-/// Returns the journal's bytes. A block whose read fails twice is left as damaged sectors.
-fn read_content(read_at: impl Fn(&mut [u8], u64) -> io::Result<()>) -> Vec<u8> {
+/// Returns the journal's bytes. A block that is bad or missing is left as damaged sectors. Other
+/// errors, such as those of the path to the disk, say nothing about the file.
+fn read_content(read_at: impl Fn(&mut [u8], u64) -> io::Result<()>) -> io::Result<Vec<u8>> {
     let mut content = vec![UNREADABLE; FILE_BYTES];
-    if read_at(&mut content, 0).is_err() {
-        for (block, offset) in content.chunks_mut(BLOCK_BYTES).zip((0..).step_by(BLOCK_BYTES)) {
-            let _fails_its_seal = read_at(block, offset);
+    if read_at(&mut content, 0).is_ok() {
+        return Ok(content);
+    }
+
+    for (block, offset) in content.chunks_mut(BLOCK_BYTES).zip((0..).step_by(BLOCK_BYTES)) {
+        if let Err(error) = read_at(block, offset)
+            && !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+        {
+            return Err(error);
         }
     }
-    content
+    Ok(content)
 }
 
 fn parse(content: &[u8], checkpointed: Checkpoint) -> Vec<Slot<'_>> {
@@ -182,15 +190,22 @@ mod tests {
         let bad_block = BLOCK_BYTES as u64..2 * BLOCK_BYTES as u64;
         let content = read_content(|buffer, offset| {
             if offset < bad_block.end && bad_block.start < offset + buffer.len() as u64 {
-                return Err(io::Error::other("bad block"));
+                return Err(io::ErrorKind::InvalidData.into());
             }
             buffer.fill(0);
             Ok(())
         });
 
         let checkpointed = Checkpoint { salt: 7, last: 1, journal: JournalState::Unformatted };
+        let content = content.unwrap();
         let slots = parse(&content, checkpointed);
         let damaged = (0..slots.len()).filter(|number| slots[*number].is_err());
         assert_eq!(Vec::from_iter(damaged), Vec::from_iter(8..16));
+    }
+
+    #[test]
+    fn a_timeout_is_an_error_and_no_damage() {
+        let error = read_content(|_, _| Err(io::ErrorKind::TimedOut.into())).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }
