@@ -66,7 +66,8 @@ has_data() {
         [ -e "$data" ] || return 1
         files=$(ls -A "$data/")
     fi || return 0
-    [ -n "$files" ] && [ "$files" != lost+found ]
+    # A new volume may have these entries.
+    grep -qvE '^(\..*|lost\+found|)$' <<<"$files"
 }
 
 has_volume() {

@@ -58,7 +58,7 @@ fn hand_over(folder: &Path, owner: &fs::Metadata) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        if entry.file_name() == "lost+found" {
+        if disk::file::is_of_volume(&entry.file_name()) {
             continue;
         }
 

@@ -12,6 +12,12 @@ use crate::fault::{Fault, OrFault};
 /// environment can cause that once, and none can after it has seen that the data file is gone.
 const REMOVAL_RETRIES_MAX: usize = 16;
 
+/// Whether an entry of a directory may have come with its volume, as `lost+found`, `.snapshot` and
+/// `.zfs` do. rdb neither reads nor changes those.
+pub fn is_of_volume(name: &std::ffi::OsStr) -> bool {
+    name == "lost+found" || name.as_encoded_bytes().starts_with(b".")
+}
+
 /// Atomically replaces the file at `path`: writes a temporary file, syncs it, renames it and syncs
 /// the directory. A crash leaves either the old file or the new one, never a mix.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), Fault> {

@@ -29,6 +29,7 @@ use api::topology::Topology;
 use api::{ClusterId, Incarnation, Member, NodeId};
 use disk::Fault;
 use disk::fault::OrFault;
+use disk::file::is_of_volume;
 use disk::sealed;
 
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
@@ -37,9 +38,6 @@ use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 const FORMAT: u32 = 1;
 const FORMAT_WITH_TOPOLOGY: u32 = 2;
 const FILE: &str = "identity";
-
-/// The folder that a newly created file system contains.
-const LOST_AND_FOUND: &str = "lost+found";
 
 /// The advice to the operator when the file is damaged.
 const ADVICE: &str = "restore the file, or replace this node: it cannot run without its identity";
@@ -94,13 +92,16 @@ pub struct InitialMember {
 pub enum IdentityError {
     /// The directory has files but no identity. The operator must choose another one.
     #[error(
-        "data directory {} has files but no identity: it is not an rdb data directory; \
-         use an empty one, or restore its `identity` file",
-        path.display()
+        "data directory {} has files but no identity, such as {}: it is not an rdb data \
+         directory; use an empty one, or restore its `identity` file",
+        path.display(),
+        entry.display()
     )]
     Foreign {
         /// The directory.
         path: PathBuf,
+        /// One of its files.
+        entry: PathBuf,
     },
     /// The directory belongs to another node. The operator must fix the configuration.
     #[error(
@@ -241,16 +242,16 @@ fn check_empty(data: &Path) -> Result<(), IdentityError> {
     let entries = fs::read_dir(data).or_fault("list data directory", data)?;
     for entry in entries {
         let entry = entry.or_fault("list data directory", data)?;
-        // This process created the lock file, and the file system created `lost+found`. The log
-        // and state folders may be mount points, which are fine if they are empty.
+        // This process created the lock file. The log and state folders may be mount points, which
+        // are fine if they are empty.
         let name = entry.file_name();
-        let known = ["lock", LOST_AND_FOUND, "identity.tmp"].iter().any(|known| name == *known);
-        let empty_mount = [LOG_FOLDER, STATE_FOLDER].iter().any(|known| name == *known)
+        let is_known = is_of_volume(&name) || name == "lock" || name == "identity.tmp";
+        let is_empty_mount = [LOG_FOLDER, STATE_FOLDER].iter().any(|known| name == *known)
             && fs::read_dir(entry.path()).is_ok_and(|mut files| {
-                files.all(|file| file.is_ok_and(|file| file.file_name() == LOST_AND_FOUND))
+                files.all(|file| file.is_ok_and(|file| is_of_volume(&file.file_name())))
             });
-        if !known && !empty_mount {
-            return Err(IdentityError::Foreign { path: data.to_owned() });
+        if !is_known && !is_empty_mount {
+            return Err(IdentityError::Foreign { path: data.to_owned(), entry: name.into() });
         }
     }
     Ok(())
@@ -311,7 +312,8 @@ mod tests {
     fn empty_mounts_and_the_lock_do_not_make_a_directory_foreign() {
         let data = tempfile::tempdir().unwrap();
         fs::create_dir(data.path().join(LOG_FOLDER)).unwrap();
-        fs::create_dir_all(data.path().join(STATE_FOLDER).join(LOST_AND_FOUND)).unwrap();
+        fs::create_dir_all(data.path().join(STATE_FOLDER).join("lost+found")).unwrap();
+        fs::create_dir_all(data.path().join(".snapshot")).unwrap();
         fs::write(data.path().join("lock"), b"1").unwrap();
         load(data.path(), "n0").unwrap();
     }

@@ -14,7 +14,7 @@ use api::{ClusterId, Incarnation};
 use disk::fault::OrFault;
 use disk::{Fault, file, sealed};
 
-use super::{Identity, IdentityError, LOST_AND_FOUND, generations};
+use super::{Identity, IdentityError, generations};
 use crate::host::storage::{LOG_FOLDER, STATE_FOLDER};
 
 pub(super) const FILE: &str = "rejoin";
@@ -72,7 +72,7 @@ fn clear_folder(folder: &Path) -> Result<(), Fault> {
         let path = entry.or_fault("list directory", folder)?.path();
         if !path.is_dir() {
             file::remove_if_present(&path)?;
-        } else if !path.ends_with(LOST_AND_FOUND) {
+        } else if !path.file_name().is_some_and(file::is_of_volume) {
             file::remove_folder(&path)?;
         }
     }
