@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use api::wire::headers::{STALLED, TIME};
 use certificates::{Reloading, handshake};
+use dial::Host;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -17,7 +18,6 @@ use parking_lot::Mutex;
 use runtime::budget::MemoryBudget;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -31,6 +31,9 @@ use crate::stream::Stream;
 
 /// The timeout for establishing a connection, including its handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The part of that for the lookup, or for one address. It ends first, so that its error is shown.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts to connect.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
@@ -216,9 +219,10 @@ impl NodeLink {
 
     /// Keeps the node connected, and reconnects as needed, until the future is dropped.
     pub(crate) async fn maintain(self: Arc<Self>) {
+        let host = Host::new(&self.node.address);
         let mut last_reason = String::new();
         loop {
-            match timeout(CONNECT_TIMEOUT, self.connect())
+            match timeout(CONNECT_TIMEOUT, self.connect(&host))
                 .await
                 .unwrap_or_else(|elapsed| Err(elapsed.into()))
             {
@@ -242,15 +246,18 @@ impl NodeLink {
     }
 
     /// Connects to the node. The returned task ends when the connection does.
-    async fn connect(&self) -> io::Result<(Session, JoinHandle<()>)> {
+    async fn connect(&self, host: &Host) -> io::Result<(Session, JoinHandle<()>)> {
         if let Err(error) = self.tls.reload_if_changed() {
             warn!(%error, "cannot load the new certificates; keeping the old ones");
         }
 
         let name = ServerName::try_from(self.node.name.clone()).map_err(io::Error::other)?;
-        let tcp = TcpStream::connect(&self.node.address).await?;
-        tcp.set_nodelay(true)?;
-        let stream = TlsConnector::from(self.tls.get()).connect(name, tcp).await?;
+        let secure = |tcp| {
+            let connecting = TlsConnector::from(self.tls.get()).connect(name.clone(), tcp);
+            let explain = |error: io::Error| io::Error::other(handshake::reason(&error, "--ca"));
+            async move { connecting.await.map_err(explain) }
+        };
+        let stream = host.connect(DIAL_TIMEOUT, secure).await?;
 
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())

@@ -12,7 +12,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::address::AVOIDED_FOR;
-use super::name::Resolver;
 use super::*;
 use crate::retry::Trouble;
 
@@ -55,10 +54,18 @@ fn hang(_url: &Url) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
+type Resolver = fn(&Url) -> io::Result<Vec<SocketAddr>>;
+
+fn name(url: Url, resolver: Resolver) -> Name {
+    let looked_up = url.clone();
+    let host = dial::Host::with_resolver(url.authority(), move || resolver(&looked_up));
+    Name::with_host(url, host)
+}
+
 fn endpoint(ports: &[u16], resolver: Resolver) -> Endpoint {
     let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
     let url = format!("http://{}.test", ports.join("-")).parse().unwrap();
-    Endpoint { name: Name::with_resolver(url, resolver), transport: Arc::default(), is_only: true }
+    Endpoint { name: name(url, resolver), transport: Arc::default(), is_only: true }
 }
 
 fn terms(silence_max: Duration) -> Terms {
@@ -127,7 +134,7 @@ async fn the_attempts_of_a_call_reach_every_address() {
 async fn resolved(scheme: &str, servers: &[&Server]) -> Endpoint {
     let ports: Vec<_> = servers.iter().map(|server| server.port.to_string()).collect();
     let url = format!("{scheme}://{}.test", ports.join("-")).parse().unwrap();
-    let name = Name::with_resolver(url, ports_in_name);
+    let name = name(url, ports_in_name);
     name.addresses(Duration::from_secs(300)).await.unwrap();
 
     let transport = Transport { skip_verify: true, ..Transport::default() };
@@ -181,7 +188,7 @@ async fn a_hung_lookup_ends_the_attempt_before_anything_is_sent() {
     let endpoint = endpoint(&[1], hang);
     let failed = endpoint.send_to_any(get, terms(Duration::from_millis(50))).await.err().unwrap();
     assert_eq!(failed.trouble, Trouble::Unreachable);
-    assert!(failed.message.contains("cannot resolve http://1.test"), "{}", failed.message);
+    assert!(failed.message.contains("cannot resolve 1.test"), "{}", failed.message);
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,18 +7,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use certificates::handshake::{self, Opening, PLAIN_HTTP, is_plain_http};
 use certificates::subject::ROLE_NODE;
 use certificates::{CertificateError, Clients, Files, Reloading, shared, subject};
+use dial::Host;
+use futures::TryFutureExt;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, CommonState, ServerConfig};
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream, lookup_host};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::transport::known_ips::KnownIps;
@@ -100,7 +102,9 @@ pub fn load_shared(
 pub struct TlsTransport {
     listener: TcpListener,
     tls: Arc<Reloading<PeerTls>>,
-    /// The current lookup or TLS error, by node name and address. Each is logged once.
+    /// The hosts that nodes are listed at, by `host:port`. Held for a lookup only.
+    hosts: Mutex<BTreeMap<String, Arc<Host>>>,
+    /// The current error of a lookup, a timeout or TLS, by node name and address. Each is logged once.
     errors: Mutex<BTreeMap<(String, String), String>>,
     known_ips: Option<Arc<KnownIps>>,
 }
@@ -110,14 +114,13 @@ struct Dial<'a> {
     name: &'a str,
     /// The `host:port` that the node is listed at.
     address: &'a str,
-    /// What that resolves to, once the lookup has succeeded.
-    resolved: OnceLock<Vec<SocketAddr>>,
+    host: Arc<Host>,
 }
 
 impl TlsTransport {
     /// Creates a transport on a bound listener.
     pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
-        Self { listener, tls, errors: Mutex::default(), known_ips: None }
+        Self { listener, tls, hosts: Mutex::default(), errors: Mutex::default(), known_ips: None }
     }
 
     /// Makes the transport learn the IP addresses of other nodes, and fall back on them.
@@ -128,14 +131,8 @@ impl TlsTransport {
 
     /// Connects to the address that the node is listed at.
     async fn dial_listed(&self, dial: &Dial<'_>) -> io::Result<BoxStream> {
-        let deadline = Instant::now() + CONNECT_TIMEOUT;
-        let resolved = resolve(dial.address, deadline).await?;
-        let resolved = dial.resolved.get_or_init(|| resolved);
-        let connect = async {
-            let tcp = TcpStream::connect(resolved.as_slice()).await?;
-            self.client_handshake(tcp, dial).await.map_err(with_reason)
-        };
-        timeout_at(deadline, connect).await?
+        let handshake = |tcp| self.client_handshake(tcp, dial).map_err(with_reason);
+        dial.host.connect(CONNECT_TIMEOUT, handshake).await
     }
 
     /// Tries the node's known IPs while its listed address hangs, and once more if that fails. The
@@ -167,7 +164,7 @@ impl TlsTransport {
         let port = port.parse().ok()?;
         for ip in known.candidates(dial.name) {
             let socket = SocketAddr::new(ip, port);
-            if dial.resolved.get().is_some_and(|resolved| resolved.contains(&socket)) {
+            if dial.host.known().contains(&socket) {
                 continue;
             }
 
@@ -216,7 +213,7 @@ impl TlsTransport {
         Ok(Box::new(stream))
     }
 
-    /// Records the lookup or TLS error of a dial, or that it had none. A new error is logged.
+    /// Records the error of a dial, or that it had none. A new error is logged.
     fn record(&self, name: &str, address: &str, error: Option<&io::Error>) {
         let key = (name.to_owned(), address.to_owned());
         let Some(reason) = error.map(ToString::to_string) else {
@@ -233,13 +230,20 @@ impl TlsTransport {
 impl Transport for TlsTransport {
     fn dial<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
-            let dial = Dial { name, address, resolved: OnceLock::new() };
+            let new_host = || Arc::new(Host::new(address));
+            let host =
+                Arc::clone(self.hosts.lock().entry(address.to_owned()).or_insert_with(new_host));
+            let dial = Dial { name, address, host };
             let result = match &self.known_ips {
                 Some(known) => self.dial_with_fallback(&dial, known).await,
                 None => self.dial_listed(&dial).await,
             };
-            let lookup_failed = dial.resolved.get().is_none();
-            let error = result.as_ref().err().filter(|error| lookup_failed || is_rejection(error));
+            // A refused connection only says that the node is down, which is reported elsewhere.
+            let is_telling = |error: &&io::Error| {
+                is_rejection(error)
+                    || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::TimedOut)
+            };
+            let error = result.as_ref().err().filter(is_telling);
             self.record(name, address, error);
             result
         })
@@ -271,16 +275,6 @@ impl Transport for TlsTransport {
             }
         })
     }
-}
-
-/// Looks up the IP addresses of `host:port`.
-async fn resolve(address: &str, deadline: Instant) -> io::Result<Vec<SocketAddr>> {
-    let cause = match timeout_at(deadline, lookup_host(address)).await {
-        Ok(Ok(resolved)) => return Ok(resolved.collect()),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the DNS lookup timed out".to_owned(),
-    };
-    Err(io::Error::new(io::ErrorKind::NotFound, format!("cannot resolve {address}: {cause}")))
 }
 
 struct TlsIncoming {

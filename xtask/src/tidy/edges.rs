@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 37] = [
+const CRATES: [Crate; 38] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -30,6 +30,7 @@ const CRATES: [Crate; 37] = [
     Crate { name: "archive", uses: &["api", "backup", "text"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &["text"], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api", "archive"], tests_use: &[] },
+    Crate { name: "dial", uses: &[], tests_use: &[] },
     Crate { name: "linger", uses: &[], tests_use: &[] },
     Crate { name: "platform", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints", "platform"], tests_use: &[] },
@@ -42,7 +43,17 @@ const CRATES: [Crate; 37] = [
     },
     Crate {
         name: "raft",
-        uses: &["api", "certificates", "disk", "failpoints", "runtime", "space", "state", "wal"],
+        uses: &[
+            "api",
+            "certificates",
+            "dial",
+            "disk",
+            "failpoints",
+            "runtime",
+            "space",
+            "state",
+            "wal",
+        ],
         tests_use: &["fuzz", "pki"],
     },
     Crate {
@@ -69,12 +80,12 @@ const CRATES: [Crate; 37] = [
     Crate { name: "fake", uses: &["api", "server"], tests_use: &[] },
     Crate {
         name: "client",
-        uses: &["api", "failpoints"],
+        uses: &["api", "dial", "failpoints"],
         tests_use: &["certificates", "fake", "fuzz", "pki", "server"],
     },
     Crate {
         name: "gateway",
-        uses: &["api", "certificates", "linger", "runtime"],
+        uses: &["api", "certificates", "dial", "linger", "runtime"],
         tests_use: &["server"],
     },
     Crate {
@@ -104,7 +115,9 @@ const CRATES: [Crate; 37] = [
     Crate { name: "records", uses: &["api", "text"], tests_use: &["fuzz"] },
     Crate {
         name: "rdbctl",
-        uses: &["api", "archive", "backup", "cli", "client", "job", "load", "records", "text"],
+        uses: &[
+            "api", "archive", "backup", "cli", "client", "dial", "job", "load", "records", "text",
+        ],
         tests_use: &["fake", "server"],
     },
     Crate { name: "legacy", uses: &["api", "cli", "disk", "platform", "text"], tests_use: &[] },

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::future::ready;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, iter};
 
@@ -14,12 +16,15 @@ use api::wire::etcd::{
     RangeRequest, RangeResponse,
 };
 use client::LeaseId;
+use dial::Host;
 use futures::stream;
+use hyper_util::rt::TokioIo;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 use tonic::{Code, Request, Response, Status};
+use tower::service_fn;
 
 use crate::commands::import::etcd::EtcdFlags;
 use crate::connect::{read_pem, read_text};
@@ -62,7 +67,7 @@ impl EtcdConnection {
     ) -> Result<Self, CommandError> {
         let connection = Self {
             url: url.to_owned(),
-            channel: endpoint(url, flags)?.connect_lazy(),
+            channel: channel(&endpoint(url, flags)?, timeout),
             timeout,
             credentials: credentials(flags)?,
             token: watch::Sender::new(None),
@@ -194,6 +199,19 @@ impl EtcdConnection {
 
 fn seconds(ttl: i64) -> Duration {
     Duration::from_secs(ttl.try_into().unwrap_or(0))
+}
+
+/// Returns a channel that connects when it is used. tonic adds TLS to each connection.
+fn channel(endpoint: &Endpoint, timeout: Duration) -> Channel {
+    let uri = endpoint.uri();
+    let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+    let port = uri.port_u16().unwrap_or(default_port);
+    let host = Arc::new(Host::new(&format!("{}:{port}", uri.host().unwrap_or_default())));
+
+    endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
+        let host = Arc::clone(&host);
+        async move { host.connect(timeout, |tcp| ready(Ok(TokioIo::new(tcp)))).await }
+    }))
 }
 
 fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {

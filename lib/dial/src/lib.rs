@@ -1,0 +1,12 @@
+//! Resolves host names, and connects to the first address that works.
+//!
+//! A [`Host`] keeps the addresses of its last successful lookup, so a slow or dead name server
+//! delays a connection only briefly. [`Host::connect`] tries them in parallel, a moment apart
+//! (RFC 8305), so an address that drops packets does too.
+
+mod connect;
+mod host;
+#[cfg(test)]
+mod tests;
+
+pub use host::Host;
