@@ -27,6 +27,8 @@ pub(crate) struct Health {
     pub(crate) bytes: BTreeMap<GroupId, u64>,
     /// The last known boot id of each node's machine.
     pub(super) machines: BTreeMap<NodeId, String>,
+    /// The peer address that each node has last advertised. It may have moved since it joined.
+    pub(super) addresses: BTreeMap<NodeId, String>,
     /// The reachable nodes, each with the zone that it reports.
     pub(super) zones: BTreeMap<NodeId, Option<Zone>>,
     /// The reachable peers, each with a number that changes when it restarts.
@@ -46,6 +48,8 @@ impl Health {
 
         health.usable_bytes.insert(cluster.me, node.space.spare_bytes(Work::Write).unwrap_or(0));
         health.machines.insert(cluster.me, node.machine.clone());
+        let own_address = node.peers.seeds().get(&node.options.name).cloned();
+        health.addresses.extend(own_address.map(|address| (cluster.me, address)));
         health.zones.insert(cluster.me, node.options.zone.clone());
         let is_fit = !node.avoids_leading() && node.space.allows(Work::Background);
         health.fit_to_lead.extend(is_fit.then_some(cluster.me));
@@ -57,6 +61,7 @@ impl Health {
             }
 
             let Some(peer) = view.peers.get(&id) else { continue };
+            health.addresses.extend(peer.advertised_address().map(|address| (id, address)));
             let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
             health
                 .machines

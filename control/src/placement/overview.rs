@@ -162,7 +162,7 @@ impl Inputs<'_> {
         cluster::Node {
             name: member.name.clone(),
             node_id: id.0,
-            address: member.peer.clone(),
+            address: self.health.addresses.get(&id).unwrap_or(&member.peer).clone(),
             machine: self.health.machines.get(&id).cloned(),
             state: self.state(id),
             reachable: self.health.is_reachable(id),

@@ -123,6 +123,11 @@ impl Peer {
         }
     }
 
+    /// Returns the address that the peer advertised in its last hello.
+    pub fn advertised_address(&self) -> Option<String> {
+        self.dialer.addresses.lock().greeted.clone()
+    }
+
     /// Sets the address that the meta group has for the peer.
     pub(crate) fn set_registered(&self, address: &str) {
         self.dialer.addresses.lock().registered = Some(address.to_owned());
@@ -271,7 +276,7 @@ impl Peers {
     }
 
     /// The configured nodes and their addresses, this one included.
-    pub(crate) fn seeds(&self) -> BTreeMap<String, String> {
+    pub fn seeds(&self) -> BTreeMap<String, String> {
         self.seeds.lock().clone()
     }
 
