@@ -77,7 +77,7 @@ pub fn run() -> Result<(), Failure> {
     let advertised: Vec<_> = cluster.iter().map(|(id, rpc)| format!("{id}={rpc}")).collect();
     node.args(["--https-also-listen", &rpc.to_string()]);
     node.args(["--https-advertised", &advertised.join(",")]);
-    node.args(["--log-level", &format!("{level},openraft=error")]);
+    node.args(["--log-level", &level]);
     // Every node lists all members, so none can bootstrap a second cluster. No delay is needed.
     node.args(["--cluster-groups", "1", "--cluster-founding-delay", "0s"]);
     programs::exec(&mut node)

@@ -91,8 +91,6 @@ pub struct Peer {
     pub tls: Files,
     /// Whether nodes may share a certificate.
     pub shared_cert: bool,
-    /// Whether dials fall back on the IP addresses at which nodes were last seen.
-    pub learn_addresses: bool,
 }
 
 /// The logging settings.

@@ -224,11 +224,8 @@ async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
 }
 
 fn transport(config: &Config, listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> TlsTransport {
-    let transport = TlsTransport::new(listener, tls);
-    if !config.peer.learn_addresses {
-        return transport;
-    }
-    transport.with_known_ips(KnownIps::load(&config.node.data, config.node.address()))
+    let known_ips = KnownIps::load(&config.node.data, config.node.address());
+    TlsTransport::new(listener, tls).with_known_ips(known_ips)
 }
 
 /// Returns the real machine, as a node sees it.
@@ -374,6 +371,10 @@ fn exit_on_fatal(fatal: Fatal, stay_down: bool, started: Instant) {
         Fatal::Denied(what) => {
             tracing::error!("{what}; {CHOWN}");
             Exit::Failure
+        }
+        Fatal::Misconfigured(what) => {
+            tracing::error!("{what}");
+            Exit::Usage
         }
         Fatal::DiskFull { free_bytes } => {
             tracing::error!(

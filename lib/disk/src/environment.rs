@@ -159,7 +159,7 @@ impl Environment {
         // SAFETY: nothing else truncates or writes the file while it is mapped:
         // the data directory is held by a `DirectoryLock`, and a data file is
         // replaced only by a rename, which leaves the mapped one as it is.
-        let heed = unsafe { open.open(path) }.or_fault("open environment", path)?;
+        let heed = unsafe { open.open(path) }.or_fault(crate::fault::OPEN_ENVIRONMENT, path)?;
         Ok(Self { heed, path: path.to_owned() })
     }
 

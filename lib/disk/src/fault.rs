@@ -7,12 +7,15 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use heed::MdbError;
-use nix::libc::{EACCES, EIO};
+use nix::libc::{EACCES, EIO, ENOMEM};
 
 use crate::read;
 
 /// A file system keeps a few blocks back, so it fails writes with about this much still free.
 const FULL_BELOW_BYTES: u64 = 4 << 20;
+
+/// The operation that maps an environment's file.
+pub(crate) const OPEN_ENVIRONMENT: &str = "open environment";
 
 /// A storage error or a broken invariant. Callers must never retry or ignore it.
 #[derive(Debug, thiserror::Error)]
@@ -148,6 +151,13 @@ impl Fault {
     /// Whether the process lacks the permission for a file. That says nothing about the disk.
     pub fn is_denied(&self) -> bool {
         matches!(&self.cause, Cause::Io(error) if error.raw_os_error() == Some(EACCES))
+    }
+
+    /// Whether an environment's map does not fit into the process's address space.
+    pub fn is_out_of_address_space(&self) -> bool {
+        let is_out =
+            matches!(&self.cause, Cause::Io(error) if error.raw_os_error() == Some(ENOMEM));
+        is_out && self.operation == OPEN_ENVIRONMENT
     }
 
     /// Whether a program with another version of LMDB, such as `mdb_dump`, has the files open.

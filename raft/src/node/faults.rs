@@ -120,6 +120,12 @@ impl Faults {
         if fault.is_denied() {
             return Fatal::Denied(fault.to_string());
         }
+        if fault.is_out_of_address_space() {
+            return Fatal::Misconfigured(format!(
+                "{fault}; the log and each state reserve storage.map_size of address space, so \
+                 lower that, or raise `ulimit -v` or the unit's LimitAS"
+            ));
+        }
 
         let Some(part) = self.repairable_part(fault) else {
             return Fatal::Fault(fault.to_string());

@@ -112,6 +112,8 @@ pub enum Fatal {
     Restart(String),
     /// The process lacks the permission for one of its files.
     Denied(String),
+    /// The settings ask for more than the process may have.
+    Misconfigured(String),
     /// The disk is full.
     DiskFull {
         /// The remaining free space.

@@ -20,7 +20,7 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 
 type IpsByName = BTreeMap<String, IpAddr>;
 
-/// The last known IP addresses of other nodes (`peer.learn_addresses`).
+/// The last known IP addresses of other nodes.
 pub struct KnownIps {
     path: PathBuf,
     own_address: String,

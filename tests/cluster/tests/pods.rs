@@ -52,7 +52,7 @@ async fn four_pods() -> Cluster {
         set_flag(node, "--peer-key", shared.key.to_str().unwrap());
         set_flag(node, "--cluster-initial-members", "rdb_replica_0,rdb_replica_1,rdb_replica_2");
         set_flag(node, "--cluster-founding-delay", "0ms");
-        for flag in ["--peer-shared-cert", "--peer-learn-addresses", "--node-rejoin"] {
+        for flag in ["--peer-shared-cert", "--node-rejoin"] {
             node.command.push(format!("{flag}=true"));
         }
     }

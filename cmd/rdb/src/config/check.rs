@@ -299,7 +299,6 @@ fn peer(check: &mut Checker<'_>, name: &str) -> Peer {
         seeds,
         tls,
         shared_cert: check.is_on(&setting::PEER_SHARED_CERT),
-        learn_addresses: check.is_on(&setting::PEER_LEARN_ADDRESSES),
     }
 }
 

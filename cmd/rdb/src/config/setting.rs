@@ -134,8 +134,8 @@ settings! {
         "Address at which other nodes reach this node, as host:port. It overrides this node's \
          entry in the seeds.";
     PEER_LEARN_ADDRESSES: "peer" "learn_addresses", Kind::Switch, Some("false"), "",
-        "If a node does not respond at its address, also try the IP address at which this node or \
-         another one last saw it. A node that moves then need not wait for DNS caches.";
+        "Has no effect, because nodes always fall back on the IP address at which they last saw \
+         each other. It is accepted because earlier releases wrote it into generated files.";
     PEER_CA: "peer" "ca", Kind::Path, None, "certs/ca.crt",
         "PEM file with the CA that signs the nodes' certificates.";
     PEER_CERT: "peer" "cert", Kind::Path, None, "certs/rdb_replica_0.crt",
@@ -281,9 +281,10 @@ settings! {
 
     LOG_FORMAT: "log" "format", Kind::Choice(&["text", "json"]), Some("text"), "",
         "Log format: text or json.";
-    LOG_LEVEL: "log" "level", Kind::Text, Some("info,openraft=error"), "",
+    LOG_LEVEL: "log" "level", Kind::Text, Some("info"), "",
         "Log level (error, warn, info, debug or trace), or filter directives such as \
-         info,raft=debug. Nodes write at most 100 debug and trace lines of their own per second.";
+         info,raft=debug. openraft logs only errors, unless a directive names it. Nodes write at \
+         most 100 debug and trace lines of their own per second.";
     LOG_SLOW_REQUEST: "log" "slow_request", Kind::Duration, Some("500ms"), "",
         "Duration from which a request is listed by `rdbctl slow`, and logged as a warning (at \
          most one per second). 0s disables both.";

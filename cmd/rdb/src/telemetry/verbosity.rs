@@ -21,6 +21,10 @@ const CLIENT_LINES_PER_SECOND: u32 = 90;
 /// Returns the filter for a valid `log.level`, with another level for rdb's own crates.
 pub(super) fn filter(configured: &str, own_level: Option<LogLevel>) -> EnvFilter {
     let mut directives = vec![configured.to_owned()];
+    // At `info`, openraft logs every heartbeat.
+    if !configured.contains("openraft") && !configured.eq_ignore_ascii_case("off") {
+        directives.push("openraft=error".to_owned());
+    }
     if let Some(level) = own_level {
         directives.extend(OWN_TARGETS.map(|target| format!("{target}={}", level.name())));
     }
@@ -90,5 +94,11 @@ mod tests {
             let passed = |target| (0..1000).filter(|_| limit.admit(target, now)).count();
             assert_eq!([passed("server::activity"), passed("raft::request")], [90, 10]);
         }
+    }
+
+    #[test]
+    fn openraft_logs_only_errors_unless_it_is_named() {
+        assert!(filter("info", None).to_string().contains("openraft=error"));
+        assert!(!filter("info,openraft=debug", None).to_string().contains("openraft=error"));
     }
 }
