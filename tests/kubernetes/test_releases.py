@@ -12,7 +12,8 @@ OLD_VALUES = {"image.tag": LAST_RELEASE, "settings.log.format": "json"}
 
 def apply_template(release, chart, values):
     """Applies the rendered chart, as a tool does that neither looks objects up nor orders hooks."""
-    manifests = release.helm("template", "rdb", chart, "--skip-tests", *REQUIRED, *value_flags(values))
+    flags = ["--skip-tests", *REQUIRED, *value_flags(values)]
+    manifests = release.helm("template", "rdb", chart, *flags)
     release.kubectl("apply", "--filename=-", stdin=manifests)
     release.kubectl("wait", "jobs", "--all", "--for=condition=Complete", TIMEOUT)
     release.kubectl("delete", "jobs", "--all")

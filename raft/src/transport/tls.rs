@@ -104,7 +104,7 @@ pub struct TlsTransport {
     tls: Arc<Reloading<PeerTls>>,
     /// The hosts that nodes are listed at, by `host:port`. Held for a lookup only.
     hosts: Mutex<BTreeMap<String, Arc<Host>>>,
-    /// The current error of a lookup, a timeout or TLS, by node name and address. Each is logged once.
+    /// The current lookup, timeout or TLS error, by node name and address. Each is logged once.
     errors: Mutex<BTreeMap<(String, String), String>>,
     known_ips: Option<Arc<KnownIps>>,
 }
