@@ -14,8 +14,12 @@ from ._clock import now
 from ._settings import Endpoint
 
 # The age of a name's addresses at which a call starts a new lookup, and at which a failure does.
-REFRESH_SECONDS = 10.0
+REFRESH_SECONDS = 8.0
 REFRESH_SECONDS_MIN = 1.0
+
+# The age at which a call waits for that lookup, and for how long. A busy client refreshes earlier.
+AGE_SECONDS_MAX = 10.0
+FRESH_WAIT_SECONDS = 0.25
 
 # For this long, an address that did not respond ranks behind those that responded with an error.
 SKIP_SECONDS = 30.0
@@ -48,6 +52,10 @@ class Name:
         self.addresses = [Address(endpoint, None)]
         self._lookup: Future[Exception | None] | None = None
         self._looked_up_at = -math.inf
+        self._lookup_ended_at = -math.inf
+        self._fresh_by = -math.inf
+        # Whether a lookup has dropped an address, whose connections are still to be closed.
+        self.has_lost_address = False
         # Threads must not start several lookups at once.
         self._lock = threading.Lock()
 
@@ -61,6 +69,11 @@ class Name:
         if now() - self._looked_up_at > age_max:
             self.look_up()
 
+    def overdue_lookup(self) -> tuple[Future[Exception | None], float] | None:
+        """Returns the lookup that is to replace old addresses, and how long to wait for it."""
+        seconds = self._fresh_by - now()
+        return (self._lookup, seconds) if self._lookup and seconds > 0 else None
+
     def look_up(self) -> Future[Exception | None]:
         """Returns the running lookup, or starts one. Its result is the error, if it fails."""
         with self._lock:
@@ -70,6 +83,8 @@ class Name:
             # A caller that stops waiting must not cancel it for the others.
             lookup.set_running_or_notify_cancel()
             self._looked_up_at = now()
+            if now() - self._lookup_ended_at > AGE_SECONDS_MAX:
+                self._fresh_by = now() + FRESH_WAIT_SECONDS
 
             try:
                 threading.Thread(
@@ -84,13 +99,19 @@ class Name:
         try:
             found = [Address(self._endpoint, ip) for ip in _resolve(self._endpoint)]
         except Exception as error:
-            lookup.set_result(error)
+            self._end(lookup, error)
             return
 
         # Known addresses keep their order, so that a rotating resolver does not move the client.
         kept = [address for address in self.addresses if address in found]
+        self.has_lost_address |= any(it.ip and it not in found for it in self.addresses)
         self.addresses = list(dict.fromkeys(kept + found))
-        lookup.set_result(None)
+        self._end(lookup, None)
+
+    def _end(self, lookup: Future[Exception | None], error: Exception | None) -> None:
+        self._lookup_ended_at = now()
+        self._fresh_by = -math.inf
+        lookup.set_result(error)
 
 
 class Addresses:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster import PATIENCE_SECONDS
-from rdb_client import _retries
+from rdb_client import _addresses, _retries
 
 from ..relay import disconnect, forward, hang, reject, report_stall, trickle
 from ._adapter import rdb, together
@@ -121,6 +121,23 @@ async def test_the_last_addresses_outlast_a_resolver_outage(relayed, relay, dns,
     assert await relayed.increment("n") == 1
     await until(lambda: dns.lookups > before)
     assert await relayed.increment("n") == 2
+
+
+async def test_an_idle_client_waits_for_fresh_addresses(relayed, relay, dns, monkeypatch):
+    await relayed.get("a")
+    monkeypatch.setattr(_addresses, "REFRESH_SECONDS", 0)
+    monkeypatch.setattr(_addresses, "AGE_SECONDS_MAX", 0)
+    monkeypatch.setattr(_addresses, "FRESH_WAIT_SECONDS", PATIENCE_SECONDS)
+
+    dns.ips = ["127.0.0.2"]
+    with socket.create_server(("127.0.0.2", relay.server_port)) as moved:
+
+        async def move_back():
+            await until(lambda: accepted(moved))
+            assert len(relay.requests) == 1
+            dns.ips = ["127.0.0.1"]
+
+        await together(lambda: relayed.get("a"), move_back)
 
 
 async def test_a_hung_lookup_keeps_the_deadline(cluster, ca, dns):

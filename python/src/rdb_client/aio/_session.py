@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
@@ -68,7 +69,7 @@ class Session:
                 if self._has_disconnected or (self.is_closed and request.lane != "renewals"):
                     raise retries.final(Rejected("closed", "the client is closed"))
 
-                attempt = retries.begin(addresses.choose(retries.failure_counts))
+                attempt = retries.begin(await self._choose(retries))
                 started_at = now()
                 try:
                     if attempt.address.ip:
@@ -125,6 +126,21 @@ class Session:
             for stream in list(resources.streams):
                 stream.close()
             await resources.transport.close()
+
+    async def _choose(self, retries: _retries.Retries) -> Address:
+        """Returns the best address. If its name's addresses are old, it first waits briefly."""
+        addresses = self.resources.addresses
+        address = addresses.choose(retries.failure_counts)
+        name = addresses.names[address.endpoint]
+        if address.ip and (overdue := name.overdue_lookup()):
+            lookup, seconds = overdue
+            with suppress(TimeoutError):
+                await wait_for(lookup, min(seconds, retries.deadline.remaining))
+
+        if name.has_lost_address:
+            name.has_lost_address = False
+            self.resources.transport.drop_idle_connections()
+        return address if address in name.addresses else addresses.choose(retries.failure_counts)
 
     async def _look_up(self, attempt: Attempt) -> None:
         lookup = self.resources.addresses.names[attempt.address.endpoint].look_up()
