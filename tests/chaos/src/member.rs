@@ -88,13 +88,13 @@ impl Member {
         let mut wrapper = sandbox.wrapper(self.n);
         wrapper.extend_from_slice(before);
         let mut environment = self.environment.lock().clone();
+        // Clients are in another namespace, and most plans have no auth.
+        environment.push("RDB_NODE_OPEN_ACCESS=true".to_owned());
         if !self.was_wiped.load(Ordering::Relaxed) {
             environment.push("RDB_CLUSTER_FOUNDING_DELAY=0s".to_owned());
         }
-        if !environment.is_empty() {
-            wrapper.push("env".to_owned());
-            wrapper.extend(environment);
-        }
+        wrapper.push("env".to_owned());
+        wrapper.extend(environment);
         self.node.start_through(&wrapper);
         if let Some(pid) = self.pid() {
             sandbox.adopt(self.n, pid);
