@@ -2,7 +2,9 @@
 
 import os
 import socket
+import threading
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -86,6 +88,27 @@ def silent_port():
     """Accepts connections but never reads them, like a paused node."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         yield f"https://127.0.0.1:{listener.getsockname()[1]}"
+
+
+@pytest.fixture
+def dns(monkeypatch):
+    """Decides what `localhost` resolves to for the client. Without `ips`, its lookups fail."""
+    dns = SimpleNamespace(ips=["127.0.0.1"], responds=threading.Event(), lookups=0)
+    real = socket.getaddrinfo
+
+    def getaddrinfo(host, port, *arguments, **options):
+        if host != "localhost":
+            return real(host, port, *arguments, **options)
+        dns.lookups += 1
+        dns.responds.wait()
+        if not dns.ips:
+            raise socket.gaierror("no such name")
+        return [entry for ip in dns.ips for entry in real(ip, port, type=socket.SOCK_STREAM)]
+
+    dns.responds.set()
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    yield dns
+    dns.responds.set()
 
 
 @pytest.fixture

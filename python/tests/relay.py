@@ -18,11 +18,13 @@ class Relay(ThreadingHTTPServer):
 
     request_queue_size = 1024
 
-    def __init__(self, cluster, certificate):
-        super().__init__(("127.0.0.1", 0), Exchange)
+    def __init__(self, cluster, certificate, address=("127.0.0.1", 0)):
+        super().__init__(address, Exchange)
         self.cluster = cluster
         self.url = f"https://localhost:{self.server_port}"
         self.requests = []
+        self.connections = set()
+        self.before_handshake = lambda: None
         self.faults = {}
         self.pause_per_piece = 0
         self.released = threading.Event()
@@ -51,11 +53,14 @@ class Relay(ThreadingHTTPServer):
         return [request for request in self.requests if text in request.text]
 
     def finish_request(self, request, address):
+        self.connections.add(address)
+        self.before_handshake()
         with (
             contextlib.suppress(OSError, http.client.HTTPException),
             self.tls.wrap_socket(request, server_side=True) as connection,
         ):
             Exchange(connection, address, self)
+        self.connections.remove(address)
 
 
 class Exchange(BaseHTTPRequestHandler):

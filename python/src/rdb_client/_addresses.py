@@ -21,6 +21,9 @@ REFRESH_SECONDS_MIN = 1.0
 AGE_SECONDS_MAX = 10.0
 FRESH_WAIT_SECONDS = 0.25
 
+# How long a connection may take before the name's next address is tried beside it.
+STAGGER_SECONDS = 0.25
+
 # For this long, an address that did not respond ranks behind those that responded with an error.
 SKIP_SECONDS = 30.0
 
@@ -128,15 +131,32 @@ class Addresses:
 
     def choose(self, failures: Counter[Address]) -> Address:
         """Returns the best of the addresses at which a call has failed least often."""
-        best = min(self.all(), key=lambda it: (failures[it], self._ranks.get(it, -math.inf)))
+        best = min(self.all(), key=lambda it: (failures[it], self._rank(it)))
         if best.ip:
             self.names[best.endpoint].refresh(REFRESH_SECONDS)
         return best
 
+    def rivals(self, address: Address, failures: Counter[Address]) -> list[Address]:
+        """Returns the other addresses of its name that a new connection may use, best first.
+
+        Those at which the call has failed more often are left out. Otherwise a near node that
+        rejects every request would always win against a distant one that works.
+        """
+        known = self.names[address.endpoint].addresses
+        others = [it for it in known if it != address and failures[it] <= failures[address]]
+        return sorted(others, key=self._rank)
+
+    def take_losses(self) -> bool:
+        """Returns whether a name has lost an address since the last call."""
+        losers = [name for name in self.names.values() if name.has_lost_address]
+        for name in losers:
+            name.has_lost_address = False
+        return bool(losers)
+
     def record_response(self, address: Address) -> None:
         """Ends the extra penalty for silence, so that only the time of that failure counts."""
         self._silent_since.pop(address, None)
-        if (rank := self._ranks.get(address, -math.inf)) > now():
+        if (rank := self._rank(address)) > now():
             self._ranks[address] = rank - SKIP_SECONDS
 
     def record_cancellation(self, address: Address, started_at: float) -> bool:
@@ -152,6 +172,9 @@ class Addresses:
         self._demote(address, now() + SKIP_SECONDS)
         if address.ip:
             self.names[address.endpoint].refresh(REFRESH_SECONDS_MIN)
+
+    def _rank(self, address: Address) -> float:
+        return self._ranks.get(address, -math.inf)
 
     def _demote(self, address: Address, rank: float) -> None:
         # This also forgets the addresses that no name has any more.

@@ -1,13 +1,14 @@
 """The requests, responses and failures that pass between a session and its HTTP library."""
 
 import json
+import os
 import re
 import socket
 import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Literal, NamedTuple, Self, TypeAlias
+from typing import Any, Literal, NamedTuple, Self, TypeAlias
 from urllib.parse import quote, urlencode
 
 from ._addresses import Address
@@ -18,6 +19,15 @@ from ._settings import Settings
 
 Lane: TypeAlias = Literal["calls", "renewals", "waits"]
 """Each lane has its own connections, so that neither a renewal nor a call queues behind a wait."""
+
+Stage: TypeAlias = Literal["connection", "handshake", "response"]
+"""What an attempt is waiting for. In the last stage, the node may have the request."""
+
+_STAGE_FAILURES: dict[Stage, str] = {
+    "connection": "cannot connect",
+    "handshake": "the TLS handshake failed",
+    "response": "no response",
+}
 
 # A larger request is sent in pieces, each of which counts as progress.
 PIECE_BYTES = 1 << 14
@@ -51,6 +61,8 @@ class Attempt(NamedTuple):
     silence: float
     """It fails if nothing is sent or received for this many seconds."""
     deadline: Deadline
+    connection: Any = None
+    """The adapter's new connection to the address. Without one, the attempt needs an idle one."""
 
     @property
     def timeout(self) -> float:
@@ -80,30 +92,37 @@ class AttemptFailed(Exception):
     is_temporary: bool = True
     status: int = 0
     retry_after: float = 0.0
+    was_overtaken: bool = False
 
     @property
     def rejects_credentials(self) -> bool:
         return self.code == "tls" or self.status in (401, 403)
 
     @classmethod
-    def from_exception(cls, error: BaseException, was_sent: bool) -> Self:
-        """Describes an error of the HTTP library by its innermost cause."""
+    def from_exception(cls, error: BaseException, stage: Stage) -> Self:
+        """Describes an error of the network or the HTTP library by its innermost cause."""
         while isinstance(error.__cause__, OSError):
             error = error.__cause__
 
+        handshake = _STAGE_FAILURES["handshake"]
         if isinstance(error, ssl.SSLCertVerificationError):
             advice = "check `ca` and the endpoint's host name"
-            message = f"its certificate is not trusted: {error.verify_message}; {advice}"
-            return cls("tls", message, may_have_applied=False)
+            cause = f"its certificate is not trusted: {error.verify_message}"
+            return cls("tls", f"{handshake}: {cause}; {advice}", may_have_applied=False)
         # With TLS 1.3, a client learns only after its request that the handshake has failed.
         if isinstance(error, ssl.SSLError) and _TLS_REJECTION.search(str(error)):
-            message = f"the TLS handshake failed: {error.reason}; check the port and `cert`"
+            message = f"{handshake}: {error.reason}; check the port and `cert`"
             return cls("tls", message, may_have_applied=False)
 
-        cause = "timed out" if isinstance(error, TimeoutError) else str(error) or repr(error)
-        if was_sent:
-            return cls("no_response", f"no response: {cause}", may_have_applied=True)
-        return cls("unreachable", f"cannot connect: {cause}", may_have_applied=False)
+        message = f"{_STAGE_FAILURES[stage]}: {_describe(error)}"
+        if stage == "response":
+            return cls("no_response", message, may_have_applied=True)
+        return cls("unreachable", message, may_have_applied=False)
+
+    @classmethod
+    def overtaken(cls, stage: Stage) -> Self:
+        message = f"{_STAGE_FAILURES[stage]}: another address was faster"
+        return cls("unreachable", message, may_have_applied=False, was_overtaken=True)
 
     @classmethod
     def from_response(cls, response: Response) -> Self:
@@ -131,6 +150,36 @@ class AttemptFailed(Exception):
             is_temporary=problem.get("retryable", False),
             status=problem.get("status", 0),
         )
+
+
+class NotConnected(AttemptFailed):
+    """The attempt has no open connection, and so has sent nothing."""
+
+    def __init__(self) -> None:
+        message = f"{_STAGE_FAILURES['connection']}: the connection was closed"
+        super().__init__("unreachable", message, may_have_applied=False)
+
+
+def _describe(error: BaseException) -> str:
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    # asyncio replaces the system's text by "Connect call failed", or has none.
+    if isinstance(error, ConnectionError) or type(error) is OSError:
+        if error.errno:
+            return os.strerror(error.errno)
+        return str(error) or "the connection was closed"
+    return str(error) or repr(error)
+
+
+def create_socket(address: Address) -> tuple[socket.socket, tuple[Any, ...]]:
+    """Returns a non-blocking socket, and the argument for its `connect`."""
+    family, kind, protocol, _, peer = socket.getaddrinfo(
+        address.ip, address.endpoint.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+    )[0]
+    tcp = socket.socket(family, kind, protocol)
+    tcp.setblocking(False)
+    tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+    return tcp, peer
 
 
 def limit_unsent_bytes(connection: socket.socket) -> None:

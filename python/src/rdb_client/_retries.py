@@ -75,14 +75,13 @@ class Retries:
         self._failures.clear()
         return True
 
-    def pause_after(
-        self, address: Address, failure: AttemptFailed, addresses: list[Address]
-    ) -> float:
-        """Returns the seconds before the next attempt, or raises the call's error."""
+    def record(self, address: Address, failure: AttemptFailed) -> None:
         self.failure_counts[address] += 1
         self._failures[address] = failure
         self._may_have_applied |= self._request.writes and failure.may_have_applied
 
+    def pause_after(self, failure: AttemptFailed, addresses: list[Address]) -> float:
+        """Returns the seconds from the last recorded failure to the next attempt, or raises."""
         has_tried_all = all(known in self._failures for known in addresses)
         # A dead machine does not show that the request is slow.
         if self._node_deadline.has_passed and (has_tried_all or failure.code != "unreachable"):
@@ -106,6 +105,9 @@ class Retries:
 
     def _fails_by_tls(self, addresses: list[Address]) -> bool:
         """Whether each endpoint has failed the handshake, at all addresses that can be reached."""
+        # An address that was only slower might accept the certificate.
+        if any(self._failures[address].was_overtaken for address in addresses):
+            return False
         codes = {address: self._failures[address].code for address in addresses}
         rejected = {address.endpoint for address, code in codes.items() if code == "tls"}
         return all(

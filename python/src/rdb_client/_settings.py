@@ -31,6 +31,11 @@ class Endpoint(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
     @property
+    def certified_name(self) -> str:
+        """The host as a certificate has it, without a final dot or the zone of an IPv6 address."""
+        return self.host.partition("%")[0].rstrip(".")
+
+    @property
     def local_port(self) -> int | None:
         return self.port if self.host in ("localhost", "127.0.0.1") else None
 
@@ -192,6 +197,7 @@ def _tls_context(ca: File | None, cert: File | None, key: File | None) -> ssl.SS
         raise ValueError("key needs its certificate in cert")
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_alpn_protocols(["http/1.1"])
     # As in rdbctl, `ca` may be an intermediate CA.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:

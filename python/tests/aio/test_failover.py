@@ -2,7 +2,6 @@
 
 import socket
 import threading
-from types import SimpleNamespace
 
 import pytest
 
@@ -12,27 +11,6 @@ from rdb_client import _addresses, _retries
 from ..relay import disconnect, forward, hang, reject, report_stall, trickle
 from ._adapter import rdb, together
 from .support import LONG, fails, until
-
-
-@pytest.fixture
-def dns(monkeypatch):
-    """Decides what `localhost` resolves to for the client. Without `ips`, its lookups fail."""
-    dns = SimpleNamespace(ips=["127.0.0.1"], responds=threading.Event(), lookups=0)
-    real = socket.getaddrinfo
-
-    def getaddrinfo(host, port, *arguments, **options):
-        if host != "localhost":
-            return real(host, port, *arguments, **options)
-        dns.lookups += 1
-        dns.responds.wait()
-        if not dns.ips:
-            raise socket.gaierror("no such name")
-        return [entry for ip in dns.ips for entry in real(ip, port, type=socket.SOCK_STREAM)]
-
-    dns.responds.set()
-    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
-    yield dns
-    dns.responds.set()
 
 
 @pytest.fixture
@@ -50,14 +28,6 @@ def accepted(listener):
         except BlockingIOError:
             return count
         count += 1
-
-
-async def test_a_call_tries_all_addresses_of_a_name(relayed, relay, dns, short_silence):
-    dns.ips = ["127.0.0.2", "127.0.0.3", "127.0.0.1"]
-    with socket.create_server(("127.0.0.2", relay.server_port)) as silent:
-        assert await relayed.increment("n") == 1
-        assert accepted(silent) >= 1
-    assert {seen.host for seen in relay.requests} == {f"localhost:{relay.server_port}"}
 
 
 async def test_a_failed_address_is_skipped_by_later_calls(relay, cluster, ca, name):

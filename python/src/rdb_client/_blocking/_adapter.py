@@ -5,7 +5,9 @@ The other modules of this folder are generated from `aio`.
 
 import http.client
 import inspect
+import os
 import queue
+import selectors
 import socket
 import ssl
 import threading
@@ -24,12 +26,24 @@ from urllib3.exceptions import HTTPError
 
 from .._addresses import Address
 from .._clock import Deadline
-from .._http import PIECE_BYTES, Attempt, AttemptFailed, Lane, Response, limit_unsent_bytes
+from .._http import (
+    PIECE_BYTES,
+    Attempt,
+    AttemptFailed,
+    Lane,
+    NotConnected,
+    Response,
+    Stage,
+    create_socket,
+    limit_unsent_bytes,
+)
 from .._waiting import Wait
 
 __all__ = [
     "Body",
+    "Connection",
     "Event",
+    "Opening",
     "Returned",
     "Transport",
     "block_until",
@@ -39,13 +53,16 @@ __all__ = [
     "sleep",
     "spawn",
     "wait_for",
+    "wait_for_any",
 ]
 
 T = TypeVar("T")
 Returned: TypeAlias = Annotated[T, "what a function of the application returns"]
+Connection: TypeAlias = HTTPSConnection
 
 # A connection keeps the certificate with which it was opened.
 PoolKey: TypeAlias = tuple[Address, Lane, ssl.SSLContext]
+Pools: TypeAlias = defaultdict[PoolKey, deque[Connection]]
 
 CHUNK_BYTES = 1 << 16
 
@@ -82,6 +99,59 @@ def block_until(event: Event, timeout: float) -> None:
 def wait_for(future: Future[T], timeout: float) -> T:
     """Returns the result of another thread, or raises `TimeoutError`."""
     return future.result(timeout)
+
+
+class Opening:
+    """A connection until the end of its handshake. It never blocks, and so needs no thread."""
+
+    def __init__(self, address: Address, tls: ssl.SSLContext) -> None:
+        self.address = address
+        self.stage: Stage = "connection"
+        self.awaited_event = selectors.EVENT_WRITE
+        self._tls = tls
+        self.socket, peer = create_socket(address)
+        try:
+            with suppress(BlockingIOError):
+                self.socket.connect(peer)
+        except BaseException:
+            self.close()
+            raise
+
+    def advance(self) -> Connection | None:
+        """Continues after `wait_for_any`. Returns the connection once it is open."""
+        endpoint, ip = self.address
+        if not isinstance(self.socket, ssl.SSLSocket):
+            if code := self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                raise OSError(code, os.strerror(code))
+            self.stage = "handshake"
+            self.socket = self._tls.wrap_socket(
+                self.socket, server_hostname=endpoint.certified_name, do_handshake_on_connect=False
+            )
+
+        try:
+            self.socket.do_handshake()
+        except ssl.SSLWantReadError:
+            self.awaited_event = selectors.EVENT_READ
+            return None
+        except ssl.SSLWantWriteError:
+            self.awaited_event = selectors.EVENT_WRITE
+            return None
+
+        limit_unsent_bytes(self.socket)
+        connection = HTTPSConnection(str(ip), endpoint.port, ssl_context=self._tls)
+        connection.sock = self.socket
+        return connection
+
+    def close(self) -> None:
+        self.socket.close()
+
+
+def wait_for_any(openings: list[Opening], timeout: float) -> list[Opening]:
+    """Returns those that can advance, which are none after the timeout."""
+    with selectors.DefaultSelector() as selector:
+        for opening in openings:
+            selector.register(opening.socket, opening.awaited_event, opening)
+        return [key.data for key, _ in selector.select(timeout)]
 
 
 class Body:
@@ -133,7 +203,7 @@ class Transport:
     """
 
     def __init__(self) -> None:
-        self._idle: dict[PoolKey, deque[HTTPSConnection]] = defaultdict(deque)
+        self._idle: Pools = defaultdict(deque)
         self._watchers: WeakValueDictionary[str, threading.Semaphore] = WeakValueDictionary()
         self._is_closed = False
 
@@ -157,14 +227,18 @@ class Transport:
             watcher.release()
 
     def send(self, attempt: Attempt) -> Response:
+        pools = self._idle
         with self._exchange(attempt) as (connection, tls_socket, response):
             whole = _read_whole(tls_socket, response, attempt)
 
-        idle = self._idle_for(attempt)
-        if self._is_closed or len(idle) >= IDLE_CONNECTIONS_MAX:
+        idle = pools[_pool_key(attempt)]
+        if len(idle) >= IDLE_CONNECTIONS_MAX:
             connection.close()
         else:
             idle.append(connection)
+        # This follows the append, so that a concurrent drop cannot miss the connection.
+        if self._is_closed or pools is not self._idle:
+            _close_all(pools)
         return whole
 
     def open(self, attempt: Attempt) -> Body:
@@ -174,37 +248,31 @@ class Transport:
             return Body(tls_socket, response)
 
     def drop_idle_connections(self) -> None:
-        for idle in list(self._idle.values()):
-            while connection := _take_usable(idle):
-                connection.close()
+        """Replaces the pools, so that the busy connections are closed too, after their use."""
+        pools = self._idle
+        self._idle = defaultdict(deque)
+        _close_all(pools)
 
     def close(self) -> None:
         self._is_closed = True
         self.drop_idle_connections()
-
-    def _idle_for(self, attempt: Attempt) -> deque[HTTPSConnection]:
-        return self._idle[attempt.address, attempt.request.lane, attempt.settings.tls]
 
     @contextmanager
     def _exchange(
         self, attempt: Attempt
     ) -> Iterator[tuple[HTTPSConnection, socket.socket, HTTPResponse]]:
         """Sends the request. After any exception, the connection may still get its response."""
-        endpoint, ip = attempt.address
-        connection = _take_usable(self._idle_for(attempt)) or HTTPSConnection(
-            str(ip), endpoint.port, server_hostname=endpoint.host, ssl_context=attempt.settings.tls
-        )
-        was_sent = False
+        connection = attempt.connection or _take_usable(self._idle[_pool_key(attempt)])
+        if not connection:
+            raise NotConnected
+
+        stage: Stage = "connection"
         try:
-            connection.timeout = _time_left(attempt)
-            if connection.is_closed:
-                connection.connect()
-                limit_unsent_bytes(connection.sock)
             # The connection forgets its socket if the response has `Connection: close`.
             tls_socket = connection.sock
 
             connection.timeout = _time_left(attempt)
-            was_sent = True
+            stage = "response"
             # A node that has closed the connection may have said why, as in a TLS alert.
             with suppress(ConnectionError, ssl.SSLEOFError):
                 _write_request(connection, attempt)
@@ -213,8 +281,18 @@ class Transport:
         except BaseException as error:
             connection.close()
             if isinstance(error, _NETWORK_ERRORS):
-                raise AttemptFailed.from_exception(error, was_sent) from error
+                raise AttemptFailed.from_exception(error, stage) from error
             raise
+
+
+def _pool_key(attempt: Attempt) -> PoolKey:
+    return attempt.address, attempt.request.lane, attempt.settings.tls
+
+
+def _close_all(pools: Pools) -> None:
+    for idle in list(pools.values()):
+        while connection := _take_usable(idle):
+            connection.close()
 
 
 def _take_usable(idle: deque[HTTPSConnection]) -> HTTPSConnection | None:

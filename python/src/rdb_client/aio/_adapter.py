@@ -3,29 +3,43 @@
 import asyncio
 import inspect
 import os
+import ssl
 from asyncio import sleep
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
-from types import SimpleNamespace
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, NoReturn, TypeAlias, TypeVar, cast
 from weakref import WeakSet, WeakValueDictionary
 
+from .._addresses import Address
 from .._clock import Deadline
-from .._http import PIECE_BYTES, Attempt, AttemptFailed, Lane, Response, limit_unsent_bytes
+from .._http import (
+    PIECE_BYTES,
+    Attempt,
+    AttemptFailed,
+    Lane,
+    NotConnected,
+    Response,
+    Stage,
+    create_socket,
+    limit_unsent_bytes,
+)
 from .._settings import Endpoint
 from .._waiting import Wait
 
 try:
     import aiohttp
+    from aiohttp.client_proto import ResponseHandler
     from yarl import URL
 except ImportError as missing:
     raise ImportError("rdb_client.aio needs aiohttp; install rdb-client[aio]") from missing
 
 __all__ = [
     "Body",
+    "Connection",
     "Event",
+    "Opening",
     "Returned",
     "Transport",
     "block_until",
@@ -35,10 +49,12 @@ __all__ = [
     "sleep",
     "spawn",
     "wait_for",
+    "wait_for_any",
 ]
 
 T = TypeVar("T")
 Returned: TypeAlias = Awaitable[T] | T
+Connection: TypeAlias = ResponseHandler
 
 # Further calls or renewals wait for their turn. Watches and waits for locks have no limit.
 ATTEMPTS_MAX = 64
@@ -108,6 +124,65 @@ class Event:
         return self._event.is_set()
 
 
+class Opening:
+    """A connection until the end of its handshake."""
+
+    def __init__(self, address: Address, tls: ssl.SSLContext) -> None:
+        self.address = address
+        self.stage: Stage = "connection"
+        self.task = spawn(lambda: self._open(tls))
+
+    def advance(self) -> Connection | None:
+        """Continues after `wait_for_any`. Returns the connection once it is open."""
+        connection = self.task.result()
+        if connection.transport:
+            connection.transport.resume_reading()
+        return connection
+
+    def close(self) -> None:
+        if self.task.cancel() or self.task.cancelled() or self.task.exception():
+            return
+        if transport := self.task.result().transport:
+            transport.abort()
+
+    async def _open(self, tls: ssl.SSLContext) -> Connection:
+        loop = asyncio.get_running_loop()
+        tcp, peer = create_socket(self.address)
+        try:
+            await loop.sock_connect(tcp, peer)
+        except BaseException:
+            tcp.close()
+            raise
+
+        self.stage = "handshake"
+        transport, connection = await loop.create_connection(
+            lambda: ResponseHandler(loop),
+            sock=tcp,
+            ssl=tls,
+            server_hostname=self.address.endpoint.certified_name,
+        )
+        # aiohttp reports an alert that rejects the certificate only to a request that is waiting.
+        transport.pause_reading()
+        return connection
+
+
+async def wait_for_any(openings: list[Opening], timeout: float) -> list[Opening]:
+    """Returns those that can advance, which are none after the timeout."""
+    tasks = [opening.task for opening in openings]
+    await asyncio.wait(tasks, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+    return [opening for opening in openings if opening.task.done()]
+
+
+class Connector(aiohttp.TCPConnector):
+    """Keeps connections but opens none, because aiohttp races addresses without the handshake."""
+
+    def add(self, request: aiohttp.ClientRequest, connection: Connection) -> None:
+        self._release(request.connection_key, connection)
+
+    async def _create_connection(self, *arguments: object, **options: object) -> NoReturn:
+        raise NotConnected
+
+
 class Body:
     """A response that does not end."""
 
@@ -135,7 +210,6 @@ class Progress:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
         self.limit = asyncio.timeout(attempt.timeout)
-        self.was_sent = False
 
     def record(self) -> None:
         # The task that uploads may outlive the attempt.
@@ -250,11 +324,13 @@ class Transport:
         async def send_once(
             outgoing: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
         ) -> aiohttp.ClientResponse:
+            if attempt.connection is not None:
+                cast(Connector, pool.connector).add(outgoing, attempt.connection)
             # After its own errors, aiohttp would repeat a PUT, and so hide an unknown outcome.
-            with _translated_errors(progress):
+            with _translated_errors():
                 return await send(outgoing)
 
-        with _translated_errors(progress):
+        with _translated_errors():
             async with progress.limit:
                 yield await pool.request(
                     request.method,
@@ -265,7 +341,6 @@ class Transport:
                     ssl=attempt.settings.tls,
                     server_hostname=endpoint.host,
                     middlewares=[send_once],
-                    trace_request_ctx=progress,
                 )
 
     @contextmanager
@@ -291,15 +366,11 @@ class Transport:
 
 
 def _create_pool() -> aiohttp.ClientSession:
-    tracing = aiohttp.TraceConfig()
-    tracing.on_connection_create_end.append(_record_connection)
-    tracing.on_connection_reuseconn.append(_record_connection)
     pool = aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(limit=0),
+        connector=Connector(limit=0),
         cookie_jar=aiohttp.DummyCookieJar(),
         skip_auto_headers=["Accept-Encoding"],
         timeout=aiohttp.ClientTimeout(total=None),
-        trace_configs=[tracing],
     )
     _open_pools.add(pool)
     return pool
@@ -315,11 +386,6 @@ async def _acquire(semaphore: asyncio.Semaphore, deadline: Deadline) -> ExitStac
                 release.callback(semaphore.release)
                 break
     return release
-
-
-async def _record_connection(pool: object, trace: SimpleNamespace, event: object) -> None:
-    trace.trace_request_ctx.was_sent = True
-    trace.trace_request_ctx.record()
 
 
 async def _read_chunk(response: aiohttp.ClientResponse) -> bytes:
@@ -341,8 +407,8 @@ async def _read_whole(response: aiohttp.ClientResponse, progress: Progress) -> R
 
 
 @contextmanager
-def _translated_errors(progress: Progress) -> Iterator[None]:
+def _translated_errors() -> Iterator[None]:
     try:
         yield
     except (aiohttp.ClientError, OSError) as error:
-        raise AttemptFailed.from_exception(error, progress.was_sent) from error
+        raise AttemptFailed.from_exception(error, "response") from error

@@ -9,10 +9,11 @@ from typing import Protocol, TypeVar
 from .. import _retries
 from .._addresses import Address, Addresses
 from .._clock import Deadline, now
-from .._errors import Rejected
-from .._http import Attempt, AttemptFailed, Request, Response
+from .._errors import Error, Rejected
+from .._http import Attempt, AttemptFailed, NotConnected, Request, Response
 from .._settings import Settings
 from ._adapter import Body, Returned, Transport, resolve, sleep, wait_for
+from ._dial import Dial, DialFailed
 
 T = TypeVar("T")
 
@@ -65,28 +66,33 @@ class Session:
         while True:
             # The wait for a turn is not the node's fault, so it is no part of the attempt.
             async with self.resources.transport.turn(request.lane, retries.deadline):
-                # A closing client still revokes its leases.
-                if self._has_disconnected or (self.is_closed and request.lane != "renewals"):
-                    raise retries.final(Rejected("closed", "the client is closed"))
-
+                self._check_open(request, retries)
                 attempt = retries.begin(await self._choose(retries))
                 started_at = now()
                 try:
-                    if attempt.address.ip:
+                    if not attempt.address.ip:
+                        await self._look_up(attempt)
+                        continue
+                    with suppress(NotConnected):
                         return await resolve(run(attempt))
-                    await self._look_up(attempt)
-                    continue
+                    attempt = await self._connect(attempt, retries)
+                    started_at = now()
+                    return await resolve(run(attempt))
                 except AttemptFailed as error:
-                    failure = error
+                    failures = {attempt.address: error}
+                except DialFailed as error:
+                    failures = error.failures
+                except Error:
+                    raise
                 except BaseException:
                     self._record_cancellation(attempt, started_at)
                     raise
 
-            if failure.rejects_credentials and retries.switch_to(self.reload_credentials()):
+            is_rejected = any(failure.rejects_credentials for failure in failures.values())
+            if is_rejected and retries.switch_to(self.reload_credentials()):
                 continue
-            if failure.is_temporary:
-                self.avoid(attempt.address, failure.code)
-            await sleep(retries.pause_after(attempt.address, failure, addresses.all()))
+            self._record_failures(failures, retries)
+            await sleep(retries.pause_after(next(reversed(failures.values())), addresses.all()))
 
     def avoid(self, address: Address, code: str) -> None:
         """Sends new calls to other addresses, after a failure with this code."""
@@ -127,6 +133,11 @@ class Session:
                 stream.close()
             await resources.transport.close()
 
+    def _check_open(self, request: Request, retries: _retries.Retries) -> None:
+        # A closing client still revokes its leases.
+        if self._has_disconnected or (self.is_closed and request.lane != "renewals"):
+            raise retries.final(Rejected("closed", "the client is closed"))
+
     async def _choose(self, retries: _retries.Retries) -> Address:
         """Returns the best address. If its name's addresses are old, it first waits briefly."""
         addresses = self.resources.addresses
@@ -137,8 +148,7 @@ class Session:
             with suppress(TimeoutError):
                 await wait_for(lookup, min(seconds, retries.deadline.remaining))
 
-        if name.has_lost_address:
-            name.has_lost_address = False
+        if addresses.take_losses():
             self.resources.transport.drop_idle_connections()
         return address if address in name.addresses else addresses.choose(retries.failure_counts)
 
@@ -151,6 +161,28 @@ class Session:
         if error:
             message = f"cannot resolve the name: {error}"
             raise AttemptFailed("unreachable", message, may_have_applied=False)
+
+    async def _connect(self, attempt: Attempt, retries: _retries.Retries) -> Attempt:
+        """Returns an attempt with a new connection, to this address or another of its name."""
+        rivals = self.resources.addresses.rivals(attempt.address, retries.failure_counts)
+        dial = Dial(attempt, [attempt.address, *rivals])
+        address, connection = await dial.run()
+        try:
+            # This ranks the winner before the addresses that were ahead of it.
+            self._record_failures(dial.failures, retries)
+            self._check_open(attempt.request, retries)
+            return retries.begin(address)._replace(connection=connection)
+        except BaseException:
+            connection.close()
+            raise
+
+    def _record_failures(
+        self, failures: dict[Address, AttemptFailed], retries: _retries.Retries
+    ) -> None:
+        for address, failure in failures.items():
+            retries.record(address, failure)
+            if failure.is_temporary:
+                self.avoid(address, failure.code)
 
     def _record_cancellation(self, attempt: Attempt, started_at: float) -> None:
         """Lets callers with a short deadline of their own leave a hung node."""
