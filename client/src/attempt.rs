@@ -131,7 +131,7 @@ fn plain_detail(body: &[u8]) -> Option<String> {
 
 pub(crate) fn transport_failure(error: &reqwest::Error) -> Failed {
     if error.is_connect() {
-        return unreachable(&cause(error));
+        return unreachable(&root_cause(error));
     }
     lost(0, &cause(error))
 }
@@ -154,6 +154,11 @@ pub(crate) fn cause(error: &dyn std::error::Error) -> String {
         source = error.source();
     }
     text
+}
+
+/// Formats the last of the error's sources.
+pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 impl Failed {

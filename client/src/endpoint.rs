@@ -7,13 +7,17 @@ mod address;
 mod exchange;
 mod name;
 mod pool;
+pub(crate) mod setup;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transport;
 
+use std::future::{poll_fn, ready};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures::FutureExt;
 use reqwest::header::ACCEPT;
 use reqwest::{Request, RequestBuilder, Response, Url};
 use tokio::time::{Instant, sleep};
@@ -23,8 +27,10 @@ pub(crate) use self::exchange::{Exchange, Terms};
 pub(crate) use self::name::{Name, Tried};
 pub(crate) use self::pool::Lane;
 use self::pool::Pool;
-use self::transport::{CONNECT_TIMEOUT, Transport};
+use self::setup::CONNECT_TIMEOUT;
+use self::transport::Transport;
 use crate::attempt::{Failed, Received, transport_failure, unreachable};
+use crate::retry::Trouble;
 
 /// The `Accept` header. It requests errors as problem documents, which include the error code.
 const ACCEPTED: &str = "application/json, application/problem+json";
@@ -84,42 +90,66 @@ impl Endpoint {
         let request = request.build().map_err(|error| transport_failure(&error))?;
         let remaining = terms.deadline.saturating_duration_since(Instant::now());
         let setup_max = remaining.min(terms.silence_max);
-        let attempt = |address, addresses_left| {
-            let request = request.try_clone().expect("no request has a stream as its body");
-            // An address that drops packets must leave time for the others.
-            let connect_max = setup_max / addresses_left;
-            // This future is large, and would otherwise be part of every call's future.
-            Box::pin(self.open_at(address, request, terms, connect_max))
-        };
+        let connect = |address| self.connect(address, &request, terms);
 
         // A slow lookup goes on in the background, while the call tries another endpoint.
         let lookup_max = if self.is_only { setup_max } else { setup_max.min(CONNECT_TIMEOUT) };
-        self.name.reach(tried, lookup_max, attempt).await
+        self.name.reach(tried, lookup_max, setup_max, connect).await
+    }
+
+    /// Runs a request until its address has a connection, and returns the rest of it.
+    ///
+    /// reqwest connects only for a request, so each address of a race gets a copy. Only one copy is
+    /// sent: a request leaves only while it is polled, and that poll ends the race.
+    async fn connect(
+        &self,
+        address: Arc<Address>,
+        request: &Request,
+        terms: Terms,
+    ) -> Result<impl Future<Output = Result<(Exchange, Response), Failed>>, Failed> {
+        let request = request.try_clone().expect("no request has a stream as its body");
+        let lane = if is_large(&request) { Lane::Uploads } else { terms.lane };
+        let pool = self.pool(&address, lane)?;
+
+        // This future is large, and would otherwise be part of every call's future.
+        let mut open = Box::pin(self.open_at(address, Arc::clone(&pool), request, terms));
+        let ended = poll_fn(|context| match open.poll_unpin(context) {
+            Poll::Ready(result) => Poll::Ready(Some(result)),
+            Poll::Pending if pool.has_connected() => Poll::Ready(None),
+            Poll::Pending => Poll::Pending,
+        });
+
+        match ended.await {
+            Some(Err(failed)) if failed.trouble == Trouble::Unreachable => Err(failed),
+            Some(result) => Ok(ready(result).left_future()),
+            None => Ok(open.right_future()),
+        }
     }
 
     async fn open_at(
         &self,
         address: Arc<Address>,
+        pool: Arc<Pool>,
         request: Request,
         terms: Terms,
-        connect_max: Duration,
     ) -> Result<(Exchange, Response), Failed> {
-        let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
-        let is_large = body.len() > SMALL_BODY_BYTES_MAX;
-        let pool = self.pool(&address, if is_large { Lane::Uploads } else { terms.lane })?;
+        let is_upload = is_large(&request);
         let upload = async {
-            if is_large {
+            if is_upload {
                 self.while_alive(&address, terms.silence_max).await;
             }
         };
 
         let mut exchange = Exchange::new(Arc::clone(&address), pool, terms);
-        let response = exchange.send(request, connect_max, upload).await?;
+        let response = exchange.send(request, upload).await?;
         Ok((exchange, response))
     }
 
     fn pool(&self, address: &Address, lane: Lane) -> Result<Arc<Pool>, Failed> {
-        let create = || Pool::new(self.transport.pinned(&self.name.url, address.socket, lane));
+        let create = || {
+            let http = self.transport.pinned(&self.name.url, address.socket, lane);
+            Pool::new(http, address.socket, lane)
+        };
         address.pool(lane, create).map_err(|error| unreachable(&transport_failure(&error).message))
     }
 
@@ -155,4 +185,9 @@ impl Endpoint {
         }
         is_answered
     }
+}
+
+fn is_large(request: &Request) -> bool {
+    let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
+    body.len() > SMALL_BODY_BYTES_MAX
 }

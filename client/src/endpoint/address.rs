@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::pool::{Lane, Pool};
 
 /// For this long, an address that did not respond ranks behind those that responded with an error.
-pub(super) const AVOIDED_FOR: Duration = Duration::from_secs(10);
+const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Address {

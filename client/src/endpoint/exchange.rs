@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, pending};
+use dial::Stage;
+use futures::future::join;
 use reqwest::{Request, Response};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::address::Address;
 use super::pool::{Lane, Pool};
@@ -40,27 +41,14 @@ impl Exchange {
 
     /// Sends the request, and waits for the headers of its response.
     ///
-    /// A pool without a connection must get one within `connect_max`. After that, silence does not
-    /// end the wait while `upload` is pending.
+    /// Silence does not end the wait while `upload` is pending.
     pub(super) async fn send(
         &mut self,
         request: Request,
-        connect_max: Duration,
         upload: impl Future<Output = ()>,
     ) -> Result<Response, Failed> {
         let pool = &self.pool;
-        let no_connection = async {
-            sleep(connect_max).await;
-            if pool.has_connected() {
-                pending::<()>().await;
-            }
-        };
-        let silence = async {
-            tokio::select! {
-                () = no_connection => {}
-                _ = join(pool.silence(self.terms.silence_max), upload) => {}
-            }
-        };
+        let silence = join(pool.silence(self.terms.silence_max), upload);
 
         self.is_awaiting_response = true;
         let response = self.wait(pool.http.execute(request), silence).await?;
@@ -133,7 +121,7 @@ impl Exchange {
             None if self.pool.has_connected() => {
                 lost(0, &format!("timed out waiting for {socket}"))
             }
-            None => unreachable(&format!("timed out connecting to {socket}")),
+            None => unreachable(&Stage::Connection.describe(socket, "timed out")),
         })
     }
 }

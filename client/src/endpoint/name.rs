@@ -1,11 +1,12 @@
-//! Decides in which order a call tries the addresses of an endpoint.
+//! Decides which of an endpoint's addresses a call uses.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dial::Host;
+use dial::{Host, STAGGER, race};
+use futures::TryFutureExt;
 use parking_lot::Mutex;
 use reqwest::Url;
 
@@ -56,35 +57,53 @@ impl Name {
         !addresses.is_empty() && addresses.iter().all(|address| address.is_avoided())
     }
 
-    /// Runs `attempt` at the best address, and at the next ones while it cannot connect.
+    /// Connects to the best address, and beside it to the next ones while it is slow or fails.
     ///
     /// The best address is one that this call has tried least often, and whose last failure is
-    /// longest ago. So calls stay with an address until it fails. `attempt` also gets the number of
-    /// addresses that are left, including its own.
-    pub(crate) async fn reach<T, F: Future<Output = Result<T, Failed>>>(
+    /// longest ago. So calls stay with an address until it fails.
+    ///
+    /// `connect` ends once the address has a connection, and returns the rest of the attempt. Only
+    /// one such rest runs at a time, and another only if it has sent nothing.
+    pub(crate) async fn reach<T, Connect, Rest>(
         &self,
         tried: &mut Tried,
         lookup_timeout: Duration,
-        attempt: impl Fn(Arc<Address>, u32) -> F,
-    ) -> Result<T, Failed> {
-        let mut addresses = self.addresses(lookup_timeout).await?;
-        addresses.sort_by_cached_key(|address| (tried.count(address), address.rank()));
+        setup_timeout: Duration,
+        connect: impl Fn(Arc<Address>) -> Connect,
+    ) -> Result<T, Failed>
+    where
+        Connect: Future<Output = Result<Rest, Failed>>,
+        Rest: Future<Output = Result<T, Failed>>,
+    {
+        let mut untried = self.addresses(lookup_timeout).await?;
+        untried.sort_by_cached_key(|address| (tried.count(address), address.rank()));
+
+        // Even a short call must get to every address.
+        let count = u32::try_from(untried.len()).expect("a name has few addresses");
+        let stagger = STAGGER.min(setup_timeout / count);
 
         let mut failures = Vec::new();
-        let count = u32::try_from(addresses.len()).expect("a name has few addresses");
-        for (address, left) in addresses.into_iter().zip((1..=count).rev()) {
-            *tried.0.entry(address.socket).or_default() += 1;
-            match attempt(address, left).await {
+        loop {
+            let attempts = untried
+                .iter()
+                .cloned()
+                .enumerate()
+                .map(|(index, address)| connect(address).map_ok(move |rest| (index, rest)));
+            let attempts: Vec<_> = attempts.collect();
+            let Some((winner, rest)) = race(attempts, stagger, &mut failures).await else { break };
+
+            // Later calls must not wait for the addresses that the winner has overtaken.
+            untried.iter().take(winner).for_each(|address| address.record_silence());
+            tried.add(untried.drain(..=winner));
+            match rest.await {
                 Err(failed) if failed.trouble == Trouble::Unreachable => failures.push(failed),
                 result => return result,
             }
         }
 
-        // `localhost` often has an address without a listener, whose failure explains nothing.
-        let most_telling = failures.into_iter().max_by_key(|failed| {
-            (failed.message.contains("certificate"), !failed.message.contains("tcp connect error"))
-        });
-        Err(most_telling.expect("a resolved name has an address"))
+        tried.add(untried);
+        let causes: Vec<_> = failures.into_iter().map(|failed| failed.message).collect();
+        Err(unreachable(&format!("cannot connect to {}: {}", self.origin(), causes.join("; "))))
     }
 
     /// Whether a call has yet to try one of the known addresses.
@@ -114,6 +133,12 @@ impl Name {
 }
 
 impl Tried {
+    fn add(&mut self, addresses: impl IntoIterator<Item = Arc<Address>>) {
+        for address in addresses {
+            *self.0.entry(address.socket).or_default() += 1;
+        }
+    }
+
     fn count(&self, address: &Address) -> u32 {
         self.0.get(&address.socket).copied().unwrap_or_default()
     }

@@ -1,12 +1,16 @@
 //! The connections of one lane to one address, and their signs of life.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use reqwest::ClientBuilder;
 use tokio::time::{Instant, sleep_until};
-use tower::util::MapResponseLayer;
+use tower::BoxError;
+use tower::util::MapFutureLayer;
+
+use super::setup;
 
 /// The kinds of requests that share no connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,15 +34,18 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn new(http: ClientBuilder) -> reqwest::Result<Self> {
+    pub(super) fn new(
+        http: ClientBuilder,
+        socket: SocketAddr,
+        lane: Lane,
+    ) -> reqwest::Result<Self> {
         let connected_at = Arc::new(OnceLock::new());
         let first_connection = Arc::clone(&connected_at);
-        let record_connection = MapResponseLayer::new(move |connection| {
-            first_connection.get_or_init(Instant::now);
-            connection
+        let layer = MapFutureLayer::new(move |connecting| {
+            connect(connecting, socket, lane, Arc::clone(&first_connection))
         });
 
-        let http = http.connector_layer(record_connection).build()?;
+        let http = http.connector_layer(layer).build()?;
         Ok(Self { http, connected_at, congested_at: Mutex::default() })
     }
 
@@ -70,4 +77,22 @@ impl Pool {
             since = latest;
         }
     }
+}
+
+/// Waits for a new connection of a pool, and records when the first one was established.
+async fn connect<T>(
+    connecting: impl Future<Output = Result<T, BoxError>>,
+    socket: SocketAddr,
+    lane: Lane,
+    connected_at: Arc<OnceLock<Instant>>,
+) -> Result<T, BoxError> {
+    let connection = tokio::select! {
+        biased;
+        result = connecting => result.map_err(|error| setup::describe(socket, &*error)),
+        // A probe's handshake shares the link with an upload, so only silence ends it.
+        failure = setup::time_out(socket), if lane != Lane::Probes => Err(failure),
+    }?;
+
+    connected_at.get_or_init(Instant::now);
+    Ok(connection)
 }

@@ -11,9 +11,7 @@ use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 
-use super::address::AVOIDED_FOR;
 use super::*;
-use crate::retry::Trouble;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n";
 const UNAVAILABLE: &str = "HTTP/1.1 503 Unavailable\r\nconnection: close\r\n\r\n";
@@ -33,7 +31,10 @@ impl Server {
         tokio::spawn(async move {
             let mut hung = Vec::new();
             while let Ok((mut socket, _)) = listener.accept().await {
-                let _request = socket.read(&mut [0; 4096]).await;
+                // The loser of a race closes its connection unused.
+                if !socket.read(&mut [0; 4096]).await.is_ok_and(|bytes| bytes > 0) {
+                    continue;
+                }
                 count.fetch_add(1, SeqCst);
                 let _closed = socket.write_all(response.as_bytes()).await;
                 hung.extend(response.is_empty().then_some(socket));
@@ -152,9 +153,87 @@ async fn a_short_call_tries_to_connect_to_every_address_and_knows_that_it_sent_n
     let request = get(endpoint.name.url.clone());
     let failed = endpoint.send(request, terms, &mut Tried::default()).await.err().unwrap();
     assert_eq!(failed.trouble, Trouble::Unreachable);
+    for server in &hung {
+        assert!(failed.message.contains(&format!(":{} failed", server.port)), "{}", failed.message);
+    }
+}
 
-    let addresses = endpoint.name.addresses(timeout).await.unwrap();
-    assert!(addresses[0].rank().unwrap() < terms.deadline + AVOIDED_FOR, "it left no time");
+/// A port that drops the packets of new connections, because its queue is full.
+struct SilentPort {
+    port: u16,
+    _queue: (TcpListener, Vec<std::net::TcpStream>),
+}
+
+impl SilentPort {
+    fn new() -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let listener = socket.listen(1).unwrap();
+        let address = listener.local_addr().unwrap();
+
+        let connect = || std::net::TcpStream::connect_timeout(&address, Duration::from_millis(300));
+        let queued = std::iter::from_fn(|| connect().ok()).collect();
+        Self { port: address.port(), _queue: (listener, queued) }
+    }
+}
+
+#[tokio::test]
+async fn an_address_that_drops_packets_is_overtaken_and_then_avoided() {
+    let silent = SilentPort::new();
+    let live = Server::sending(OK).await;
+    let endpoint = endpoint(&[silent.port, live.port], ports_in_name);
+
+    // The lane of probes has no timeout for connections, so trying in turn would never end.
+    let terms = Terms { lane: Lane::Probes, ..terms(Duration::from_secs(3_000)) };
+    let request = get(endpoint.name.url.clone());
+    endpoint.send(request, terms, &mut Tried::default()).await.unwrap();
+
+    let addresses = endpoint.name.addresses(Duration::from_secs(300)).await.unwrap();
+    assert!(addresses[0].rank() > addresses[1].rank());
+    assert_eq!(live.requests.load(SeqCst), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addresses_that_connect_at_the_same_time_get_one_request_between_them() {
+    const CALLS: usize = 100;
+    let servers = [Server::sending(OK).await, Server::sending(OK).await, Server::sending(OK).await];
+
+    for _ in 0..CALLS {
+        let endpoint = resolved("http", &servers.each_ref()).await;
+        let request = get(endpoint.name.url.clone()).build().unwrap();
+        let connect = |address| endpoint.connect(address, &request, terms(Duration::from_secs(60)));
+        let tried = &mut Tried::default();
+        endpoint.name.reach(tried, Duration::ZERO, Duration::ZERO, connect).await.unwrap();
+    }
+
+    assert_eq!(servers.iter().map(|server| server.requests.load(SeqCst)).sum::<usize>(), CALLS);
+}
+
+#[tokio::test]
+async fn an_error_names_the_endpoint_and_each_address_with_its_stage() {
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let closed_port = closed.local_addr().unwrap().port();
+    let silent = SilentPort::new();
+    let hung = Server::sending(NOTHING).await;
+    let without_tls = Server::sending(OK).await;
+    let url =
+        format!("https://{}-{}-{}-{}.test", closed_port, silent.port, hung.port, without_tls.port);
+    let transport = Arc::new(Transport { skip_verify: true, ..Transport::default() });
+    let name = name(url.parse().unwrap(), ports_in_name);
+    let endpoint = Endpoint { name, transport, is_only: true };
+
+    let message = status(&endpoint, &mut Tried::default()).await.unwrap_err().message;
+
+    for words in [
+        format!("cannot connect to {url}: "),
+        format!("the connection to 127.0.0.1:{} failed: Connection refused", closed_port),
+        format!("the connection to 127.0.0.1:{} failed: timed out", silent.port),
+        format!("the handshake with 127.0.0.1:{} failed: timed out", hung.port),
+        format!("the handshake with 127.0.0.1:{} failed", without_tls.port),
+    ] {
+        assert!(message.contains(&words), "{message}");
+    }
 }
 
 #[tokio::test]

@@ -9,9 +9,6 @@ use reqwest::{Certificate, ClientBuilder, Identity, Url};
 
 use super::pool::Lane;
 
-/// The timeout for establishing a connection to one address.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// Shorter than the nodes' idle timeout, so that no request is sent on a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -41,17 +38,14 @@ impl Transport {
             http = http.tls_certs_only([]);
         }
 
-        match lane {
-            Lane::Application | Lane::Renewals => http.connect_timeout(CONNECT_TIMEOUT),
-            Lane::Uploads => {
-                // Probes cannot reveal that only this connection has died, but the kernel can.
-                #[cfg(target_os = "linux")]
-                let http = http.tcp_user_timeout(PING_TIMEOUT);
-                http.connect_timeout(CONNECT_TIMEOUT).http2_keep_alive_timeout(UPLOAD_PING_TIMEOUT)
-            }
-            // A probe's handshake shares the link with an upload, so only silence ends it.
-            Lane::Probes => http,
+        if lane != Lane::Uploads {
+            return http;
         }
+
+        // Probes cannot reveal that only this connection has died, but the kernel can.
+        #[cfg(target_os = "linux")]
+        let http = http.tcp_user_timeout(PING_TIMEOUT);
+        http.http2_keep_alive_timeout(UPLOAD_PING_TIMEOUT)
     }
 
     pub(crate) fn builder(&self) -> ClientBuilder {

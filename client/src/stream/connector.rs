@@ -1,15 +1,18 @@
 //! Connects a stream to one endpoint after another, at the best address of each.
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dial::Stage;
 use reqwest::Url;
 use tokio::time::timeout;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Error};
 
-use crate::attempt::{Failed, cause, unreachable};
-use crate::endpoint::transport::{CONNECT_TIMEOUT, PING_TIMEOUT};
+use crate::attempt::{Failed, unreachable};
+use crate::endpoint::setup::{self, CONNECT_TIMEOUT};
+use crate::endpoint::transport::PING_TIMEOUT;
 use crate::endpoint::{Address, Name, Tried};
 
 /// The HTTP/2 receive window of a stream. It fits several responses with large values.
@@ -61,12 +64,13 @@ impl Connector {
     }
 
     pub(super) async fn connect(&mut self) -> Result<Channel, Failed> {
-        let attempt = |address: Arc<Address>, _addresses_left| async {
+        let connect = |address: Arc<Address>| async {
             let channel = self.connect_to(address.socket).await;
             let channel = channel.inspect_err(|_| address.record_silence())?;
-            Ok((channel, address))
+            Ok(ready(Ok((channel, address))))
         };
-        let reached = self.name().reach(&mut Tried::default(), SETUP_TIMEOUT, attempt).await;
+        let tried = &mut Tried::default();
+        let reached = self.name().reach(tried, SETUP_TIMEOUT, SETUP_TIMEOUT, connect).await;
 
         let (channel, address) = reached?;
         self.address = Some(address);
@@ -75,10 +79,13 @@ impl Connector {
 
     async fn connect_to(&self, socket: SocketAddr) -> Result<Channel, Failed> {
         let connect = async { configure(&self.name().url, socket, &self.tls)?.connect().await };
-        match timeout(SETUP_TIMEOUT, connect).await {
-            Ok(connected) => connected.map_err(|error| unreachable(&cause(&error))),
-            Err(_) => Err(unreachable(&format!("timed out connecting to {socket}"))),
-        }
+        let failure = match timeout(SETUP_TIMEOUT, connect).await {
+            Ok(Ok(channel)) => return Ok(channel),
+            Ok(Err(error)) => setup::describe(socket, &error),
+            // TCP has a shorter timeout of its own.
+            Err(_) => Stage::Handshake.describe(socket, "timed out"),
+        };
+        Err(unreachable(&failure))
     }
 
     fn name(&self) -> &Name {

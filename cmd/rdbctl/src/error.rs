@@ -130,33 +130,17 @@ fn message(error: &Error) -> String {
         Error::Conflict { .. } => format!("{error}; nothing changed"),
         // The node's message is complete without the status and the code.
         Error::Rejected { message, .. } => message.clone(),
-        Error::NotApplied { code, message } if code == "unreachable" => match address(message) {
-            Some(address) => format!("cannot connect to {address}: {}", cause(message)),
-            None => format!("cannot connect: {}", cause(message)),
-        },
+        Error::NotApplied { code, message } if code == "unreachable" => message.clone(),
         Error::NotApplied { .. } | Error::Unknown { .. } | Error::Garbled { .. } => {
             error.to_string()
         }
     }
 }
 
-/// Returns the scheme, host and port of the URL in a chain of causes.
-fn address(message: &str) -> Option<String> {
-    let (_, url) = message.split_once("for url (")?;
-    let (scheme, rest) = url.split_once("://")?;
-    let (authority, _) = rest.split_once('/')?;
-    Some(format!("{scheme}://{authority}"))
-}
-
-/// Returns the end of a chain of causes. The part before it only says that a connection failed.
-fn cause(message: &str) -> &str {
-    message.rsplit_once("client error (Connect): ").map_or(message, |(_, cause)| cause)
-}
-
 /// Describes why a read from an endpoint failed, without the "not applied" that only writes need.
 pub(crate) fn error_reason(error: &Error) -> String {
     match error {
-        Error::NotApplied { message, .. } => cause(message).to_owned(),
+        Error::NotApplied { message, .. } => message.clone(),
         other => message(other),
     }
 }
@@ -393,18 +377,5 @@ mod tests {
         let absent = not_applied("unreachable", "connection refused");
         assert_eq!(absent.exit, Exit::Unreachable);
         assert!(absent.hint.contains("--endpoints"), "{absent}");
-    }
-
-    #[test]
-    fn a_connection_error_has_only_the_address_and_the_last_cause() {
-        let chain = "error sending request for url (https://a:1/command): \
-                     client error (Connect): tcp connect error: refused";
-        let failure = not_applied("unreachable", chain);
-        assert_eq!(failure.message, "cannot connect to https://a:1: tcp connect error: refused");
-        let (code, message) = ("unreachable".to_owned(), chain.to_owned());
-        assert_eq!(
-            error_reason(&Error::NotApplied { code, message }),
-            "tcp connect error: refused"
-        );
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod credentials;
 pub(crate) mod error;
 pub(crate) mod options;
+mod resolver;
 mod tls;
 mod transport;
 mod upload;

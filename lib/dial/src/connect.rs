@@ -1,21 +1,17 @@
-//! Connects to a host's addresses in parallel, a moment apart.
+//! Connects to the first of a host's addresses that works, or says why each has failed.
 
+use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use crate::Host;
+use crate::{Host, STAGGER, race};
 
 /// The age of the addresses from which a new connection looks the name up again.
-const AGE_MAX: Duration = Duration::from_secs(1);
-
-/// How long an address may take before the next one is tried beside it.
-const STAGGER: Duration = Duration::from_millis(250);
+pub const AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Why one address has not worked.
 struct Failure {
@@ -24,10 +20,23 @@ struct Failure {
     error: io::Error,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
+/// The step at which an address has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// The TCP connection.
     Connection,
+    /// What follows before the first request, such as the handshake of TLS.
     Handshake,
+}
+
+impl Stage {
+    /// Describes a failure at this step, for an error message.
+    pub fn describe(self, address: SocketAddr, cause: impl Display) -> String {
+        match self {
+            Self::Connection => format!("the connection to {address} failed: {cause}"),
+            Self::Handshake => format!("the handshake with {address} failed: {cause}"),
+        }
+    }
 }
 
 impl Host {
@@ -43,35 +52,20 @@ impl Host {
         timeout: Duration,
         handshake: impl Fn(TcpStream) -> F,
     ) -> io::Result<T> {
-        let mut untried = self.addresses(AGE_MAX, timeout).await?.to_vec().into_iter();
-        let mut attempts = FuturesUnordered::new();
-        let mut failures = Vec::new();
-        loop {
-            if let Some(address) = untried.next() {
-                attempts.push(attempt(address, timeout, &handshake));
-            }
+        let addresses = self.addresses(AGE_MAX, timeout).await?;
+        let attempts: Vec<_> =
+            addresses.iter().map(|address| attempt(*address, timeout, &handshake)).collect();
 
-            let ended = tokio::select! {
-                biased;
-                ended = attempts.next() => ended,
-                () = sleep(STAGGER), if untried.len() > 0 => continue,
-            };
-            match ended {
-                Some(Ok((address, connection))) => {
-                    self.prefer(address);
-                    return Ok(connection);
-                }
-                Some(Err(failure)) => failures.push(failure),
-                None => return Err(self.error(&failures)),
-            }
-        }
+        let mut failures = Vec::new();
+        let winner = race(attempts, STAGGER, &mut failures).await;
+        let (address, connection) = winner.ok_or_else(|| self.error(&failures))?;
+        self.prefer(address);
+        Ok(connection)
     }
 
     fn error(&self, failures: &[Failure]) -> io::Error {
-        let describe = |Failure { address, stage, error }: &Failure| match stage {
-            Stage::Connection => format!("the connection to {address} failed: {error}"),
-            Stage::Handshake => format!("the handshake with {address} failed: {error}"),
-        };
+        let describe =
+            |Failure { address, stage, error }: &Failure| stage.describe(*address, error);
         let causes: Vec<_> = failures.iter().map(describe).collect();
 
         // `localhost` often has an address without a listener, whose failure explains nothing.

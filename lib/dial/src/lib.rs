@@ -6,7 +6,12 @@
 
 mod connect;
 mod host;
+mod hosts;
+mod race;
 #[cfg(test)]
 mod tests;
 
+pub use connect::{AGE_MAX, Stage};
 pub use host::Host;
+pub use hosts::Hosts;
+pub use race::{STAGGER, race};

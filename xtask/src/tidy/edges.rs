@@ -27,7 +27,7 @@ const CRATES: [Crate; 38] = [
     Crate { name: "text", uses: &[], tests_use: &[] },
     Crate { name: "bbolt", uses: &[], tests_use: &["fuzz"] },
     Crate { name: "backup", uses: &["api", "bbolt"], tests_use: &["fuzz"] },
-    Crate { name: "archive", uses: &["api", "backup", "text"], tests_use: &["fuzz"] },
+    Crate { name: "archive", uses: &["api", "backup", "dial", "text"], tests_use: &["fuzz"] },
     Crate { name: "certificates", uses: &["text"], tests_use: &["fuzz", "pki"] },
     Crate { name: "cli", uses: &["api", "archive"], tests_use: &[] },
     Crate { name: "dial", uses: &[], tests_use: &[] },

@@ -11,6 +11,7 @@ use object_store::aws::AmazonS3Builder;
 use reqwest::Url;
 use reqwest::redirect::Policy;
 
+use super::resolver::Resolver;
 use super::tls;
 use crate::{Credentials, Error, Recipient};
 
@@ -136,6 +137,7 @@ impl S3Options {
             .user_agent(concat!("rdb/", env!("CARGO_PKG_VERSION")))
             .http1_only()
             .redirect(Policy::none())
+            .dns_resolver(Resolver::default())
             .connect_timeout(CONNECT_TIMEOUT);
 
         let endpoint = self.endpoint.as_ref();
