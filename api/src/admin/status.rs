@@ -124,7 +124,7 @@ pub struct Diagnostics {
     /// Whether a proxy that serves etcd's API in plaintext contacted the node in the last minute.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub etcd_plaintext_proxy: bool,
-    /// Why the node cannot connect to a peer, by its name, if the cause is name resolution or TLS.
+    /// Why the node cannot connect to a peer, by its name, if the cause is DNS, a timeout or TLS.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub dial_errors: BTreeMap<String, String>,
     /// The cluster id of each node of another cluster that this node is in contact with, by name.

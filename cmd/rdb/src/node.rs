@@ -223,9 +223,14 @@ async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
     }
 }
 
-fn transport(config: &Config, listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> TlsTransport {
+/// Returns the transport to other nodes, with the addresses that this node last knew.
+pub(crate) fn transport(
+    config: &Config,
+    listener: TcpListener,
+    tls: Arc<Reloading<PeerTls>>,
+) -> TlsTransport {
     let known_ips = KnownIps::load(&config.node.data, config.node.address());
-    TlsTransport::new(listener, tls).with_known_ips(known_ips)
+    TlsTransport::new(listener, tls, known_ips)
 }
 
 /// Returns the real machine, as a node sees it.

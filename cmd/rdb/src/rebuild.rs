@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use api::GroupId;
 use raft::snapshot::rebuild::RebuildError;
-use raft::transport::tls::TlsTransport;
 use tokio::net::TcpListener;
 
 use crate::config::Config;
@@ -46,7 +45,7 @@ async fn rebuild(config: Config, group: GroupId) -> Result<Exit, Failure> {
     // The transport needs a listener, but no node will connect to it, so any free port will do.
     let listener =
         TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
-    let transport = Arc::new(TlsTransport::new(listener, tls));
+    let transport = Arc::new(node::transport(&config, listener, tls));
     let rebuilt = raft::snapshot::rebuild::rebuild(&config.node, transport, group).await;
     let name = rebuilt.map_err(|error| Failure::new(exit_of(&error), error))?;
     tracing::info!("group {group} will be rebuilt from {name}; you can start the node now");

@@ -115,7 +115,7 @@ impl Node {
         cluster.leader(gid).filter(|_| !cluster.view().standing.leaderless.contains(&gid))
     }
 
-    /// Returns the lookup and TLS errors of unreachable seeds and members, by name.
+    /// Returns why connections to seeds and members fail, by name.
     pub(super) fn dial_errors(&self) -> BTreeMap<String, String> {
         let members = self.nodes().into_iter().map(|node| node.name);
         let names = members.chain(self.peers.seeds().into_keys());

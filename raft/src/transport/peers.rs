@@ -139,9 +139,10 @@ impl Peer {
         latency::allowance(measured)
     }
 
-    /// Returns the lookup or TLS error that keeps this node from reaching the peer, if any.
+    /// Returns the lookup, timeout or TLS error that blocks a connection to the peer, if any.
     pub(crate) fn dial_error(&self) -> Option<String> {
-        if self.contact.response().is_some() {
+        // An old connection may still carry hellos while every new one fails.
+        if self.contact.response().is_some() && self.blockages.longest().is_zero() {
             return None;
         }
         let error = |address: &String| self.dialer.transport.dial_error(&self.name, address);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use certificates::handshake::{self, Opening, PLAIN_HTTP, is_plain_http};
 use certificates::subject::ROLE_NODE;
 use certificates::{CertificateError, Clients, Files, Reloading, shared, subject};
-use dial::Host;
+use dial::{Host, Hosts};
 use futures::TryFutureExt;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -102,11 +102,11 @@ pub fn load_shared(
 pub struct TlsTransport {
     listener: TcpListener,
     tls: Arc<Reloading<PeerTls>>,
-    /// The hosts that nodes are listed at, by `host:port`. Held for a lookup only.
-    hosts: Mutex<BTreeMap<String, Arc<Host>>>,
+    /// The hosts that nodes are listed at.
+    hosts: Hosts,
     /// The current lookup, timeout or TLS error, by node name and address. Each is logged once.
     errors: Mutex<BTreeMap<(String, String), String>>,
-    known_ips: Option<Arc<KnownIps>>,
+    known_ips: Arc<KnownIps>,
 }
 
 /// One attempt to connect to a node.
@@ -118,15 +118,10 @@ struct Dial<'a> {
 }
 
 impl TlsTransport {
-    /// Creates a transport on a bound listener.
-    pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>) -> Self {
-        Self { listener, tls, hosts: Mutex::default(), errors: Mutex::default(), known_ips: None }
-    }
-
-    /// Makes the transport learn the IP addresses of other nodes, and fall back on them.
-    #[must_use]
-    pub fn with_known_ips(self, known_ips: KnownIps) -> Self {
-        Self { known_ips: Some(Arc::new(known_ips)), ..self }
+    /// Creates a transport on a bound listener. It adds to `known_ips`, and falls back on them.
+    pub fn new(listener: TcpListener, tls: Arc<Reloading<PeerTls>>, known_ips: KnownIps) -> Self {
+        let known_ips = Arc::new(known_ips);
+        Self { listener, tls, hosts: Hosts::default(), errors: Mutex::default(), known_ips }
     }
 
     /// Connects to the address that the node is listed at.
@@ -137,11 +132,11 @@ impl TlsTransport {
 
     /// Tries the node's known IPs while its listed address hangs, and once more if that fails. The
     /// error is always that of the listed address, because a known IP may be a NAT's or a proxy's.
-    async fn dial_with_fallback(&self, dial: &Dial<'_>, known: &KnownIps) -> io::Result<BoxStream> {
+    async fn dial_with_fallback(&self, dial: &Dial<'_>) -> io::Result<BoxStream> {
         let fallback = async {
             loop {
                 tokio::time::sleep(FALLBACK_DELAY).await;
-                if let Some(stream) = self.dial_known(dial, known).await {
+                if let Some(stream) = self.dial_known(dial).await {
                     return stream;
                 }
             }
@@ -154,15 +149,15 @@ impl TlsTransport {
         };
         match result {
             Ok(stream) => Ok(stream),
-            Err(error) => self.dial_known(dial, known).await.ok_or(error),
+            Err(error) => self.dial_known(dial).await.ok_or(error),
         }
     }
 
     /// Tries the listed port at each known IP that the listed host does not resolve to.
-    async fn dial_known(&self, dial: &Dial<'_>, known: &KnownIps) -> Option<BoxStream> {
+    async fn dial_known(&self, dial: &Dial<'_>) -> Option<BoxStream> {
         let (_, port) = dial.address.rsplit_once(':')?;
         let port = port.parse().ok()?;
-        for ip in known.candidates(dial.name) {
+        for ip in self.known_ips.candidates(dial.name) {
             let socket = SocketAddr::new(ip, port);
             if dial.host.known().contains(&socket) {
                 continue;
@@ -177,7 +172,7 @@ impl TlsTransport {
                     tracing::info!(node = name, address, %ip, "reached a node at a learned IP");
                     return Some(stream);
                 }
-                Ok(Err(error)) if is_rejection(&error) => known.forget(dial.name, ip),
+                Ok(Err(error)) if is_rejection(&error) => self.known_ips.forget(dial.name, ip),
                 Ok(Err(_)) | Err(_) => {}
             }
         }
@@ -207,9 +202,7 @@ impl TlsTransport {
         }
 
         // The IP is recorded only now that the node's name is verified.
-        if let Some(known) = &self.known_ips {
-            known.record_seen(name, remote.ip());
-        }
+        self.known_ips.record_seen(name, remote.ip());
         Ok(Box::new(stream))
     }
 
@@ -230,14 +223,8 @@ impl TlsTransport {
 impl Transport for TlsTransport {
     fn dial<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
-            let new_host = || Arc::new(Host::new(address));
-            let host =
-                Arc::clone(self.hosts.lock().entry(address.to_owned()).or_insert_with(new_host));
-            let dial = Dial { name, address, host };
-            let result = match &self.known_ips {
-                Some(known) => self.dial_with_fallback(&dial, known).await,
-                None => self.dial_listed(&dial).await,
-            };
+            let dial = Dial { name, address, host: self.hosts.get(address) };
+            let result = self.dial_with_fallback(&dial).await;
             // A refused connection only says that the node is down, which is reported elsewhere.
             let is_telling = |error: &&io::Error| {
                 is_rejection(error)
@@ -254,7 +241,7 @@ impl Transport for TlsTransport {
     }
 
     fn known_ips(&self) -> Option<&Arc<KnownIps>> {
-        self.known_ips.as_ref()
+        Some(&self.known_ips)
     }
 
     fn accept(&self) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
@@ -263,7 +250,7 @@ impl Transport for TlsTransport {
                 match self.listener.accept().await {
                     Ok((tcp, remote)) => {
                         let tls = self.tls.get();
-                        let known_ips = self.known_ips.clone();
+                        let known_ips = Arc::clone(&self.known_ips);
                         let incoming = TlsIncoming { tcp, remote, tls, known_ips };
                         return Ok(Box::new(incoming) as Box<dyn Incoming>);
                     }
@@ -281,7 +268,7 @@ struct TlsIncoming {
     tcp: TcpStream,
     remote: SocketAddr,
     tls: Arc<PeerTls>,
-    known_ips: Option<Arc<KnownIps>>,
+    known_ips: Arc<KnownIps>,
 }
 
 impl Incoming for TlsIncoming {
@@ -290,9 +277,7 @@ impl Incoming for TlsIncoming {
             let result = timeout(CONNECT_TIMEOUT, identify(self.tcp, self.tls)).await;
             let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
             let accepted = result.map_err(with_reason)?;
-            if let Some(known) = &self.known_ips {
-                known.record_seen(&accepted.name, self.remote.ip());
-            }
+            self.known_ips.record_seen(&accepted.name, self.remote.ip());
             Ok(accepted)
         })
     }

@@ -14,7 +14,6 @@ use raft::Claim;
 use raft::host::clock::SystemEntropy;
 use raft::membership::bootstrap;
 use raft::membership::probe::{self, ClusterState};
-use raft::transport::tls::TlsTransport;
 use tokio::net::TcpListener;
 
 use super::Options;
@@ -74,7 +73,7 @@ async fn cluster_state(config: &Config) -> Result<ClusterState, Failure> {
     // The transport needs a listener, but the probe only makes calls.
     let listener =
         TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
-    let transport = Arc::new(TlsTransport::new(listener, node::peer_tls(config)?));
+    let transport = Arc::new(node::transport(config, listener, node::peer_tls(config)?));
     let node = raft::Node::open(claim, node::world(transport, false))?;
     node::follow_seeds(&node, config);
     Ok(probe::cluster_state(&node).await)

@@ -46,10 +46,6 @@ impl Fixture {
         listen(load(self.files(&self.ca, &Leaf::node(name)), name).unwrap()).await
     }
 
-    async fn learning(&self, name: &str) -> TlsTransport {
-        self.not_sharing(name).await.with_known_ips(KnownIps::load(self.folder.path(), name))
-    }
-
     /// A node `n1` that skips the check of its own certificate.
     async fn unchecked(&self, issuer: &Ca, leaf: &Leaf<'_>) -> TlsTransport {
         let tls = Reloading::new(self.files(issuer, leaf), |read| {
@@ -65,7 +61,8 @@ impl Fixture {
 }
 
 async fn listen(tls: Arc<Reloading<PeerTls>>) -> TlsTransport {
-    TlsTransport::new(TcpListener::bind("127.0.0.1:0").await.unwrap(), tls)
+    let known_ips = KnownIps::load(tempfile::tempdir().unwrap().path(), "");
+    TlsTransport::new(TcpListener::bind("127.0.0.1:0").await.unwrap(), tls, known_ips)
 }
 
 /// What the two ends of a connection have concluded.
@@ -159,24 +156,22 @@ fn stale_address(node: &TlsTransport) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn only_a_node_that_learns_addresses_connects_back_to_a_caller() {
+async fn a_node_connects_back_to_a_caller_whose_listed_address_is_stale() {
     let fixture = Fixture::new();
     let moved = fixture.not_sharing("n1").await;
     let stale = stale_address(&moved);
-    let plain = fixture.not_sharing("n0").await;
-    connect(&moved, "n0", &plain).await.caller.unwrap();
-    assert!(plain.dial("n1", &stale.to_string()).await.is_err());
+    let n0 = fixture.not_sharing("n0").await;
+    assert!(n0.dial("n1", &stale.to_string()).await.is_err());
 
-    let learning = fixture.learning("n0").await;
-    assert!(learning.dial("n1", &stale.to_string()).await.is_err());
-    connect(&moved, "n0", &learning).await.caller.unwrap();
-    assert_eq!(connect_at(&learning, "n1", stale, &moved).await.dialed, Ok(()));
+    connect(&moved, "n0", &n0).await.caller.unwrap();
+
+    assert_eq!(connect_at(&n0, "n1", stale, &moved).await.dialed, Ok(()));
 }
 
 #[tokio::test]
 async fn a_dial_that_hangs_at_a_stale_address_uses_an_ip_that_is_learned_meanwhile() {
     let fixture = Fixture::new();
-    let n0 = fixture.learning("n0").await;
+    let n0 = fixture.not_sharing("n0").await;
     let moved = fixture.not_sharing("n1").await;
     let address = stale_address(&moved).to_string();
     let silent = TcpListener::bind(&address).await.unwrap();
@@ -199,7 +194,7 @@ async fn a_dial_that_hangs_at_a_stale_address_uses_an_ip_that_is_learned_meanwhi
 #[tokio::test]
 async fn the_ip_of_a_nat_neither_hides_the_listed_address_nor_passes_for_the_node() {
     let fixture = Fixture::new();
-    let n0 = fixture.learning("n0").await;
+    let n0 = fixture.not_sharing("n0").await;
     let n1 = fixture.not_sharing("n1").await;
     let known = n0.known_ips().unwrap();
     let _silent = TcpListener::bind(stale_address(&n1)).await.unwrap();
