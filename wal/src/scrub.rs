@@ -14,6 +14,7 @@
 //! A step reads either [`STEP_RECORDS`] entries or all pages. Purging keeps the page count small.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use api::GroupId;
 use disk::{Fault, device};
@@ -80,7 +81,8 @@ impl Wal {
         3 + bytes / (STEP_RECORDS * 64)
     }
 
-    /// Takes the next step of a pass. Returns how many records it read.
+    /// Takes the next step of a pass. Returns how many records it read. A transport error does not
+    /// stop the log, and the next call repeats the step.
     ///
     /// Blocks on the disk.
     pub fn scrub(&self, pass: &mut Pass) -> Result<u64, Stop> {
@@ -91,6 +93,7 @@ impl Wal {
         step(&*shared.store, pass).map_err(|fault| match shared.queue.stopped() {
             // An error caused by closing the log during the step is not a fault.
             Some(Stop::Closed) => Stop::Closed,
+            _ if fault.is_transport_error() => Stop::Faulted(Arc::new(fault)),
             _ => shared.fail(fault.advise(identity::ADVICE)),
         })
     }

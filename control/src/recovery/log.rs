@@ -46,6 +46,8 @@ impl End {
 impl Log {
     /// Opens the disposable copy of a log in `directory`, and passes its damage to `warn`.
     pub(super) fn open(directory: &Path, warn: impl Fn(&Fault)) -> Result<Self, Fault> {
+        pages::complete_commit(directory)?;
+
         let mut gaps = Vec::new();
         let (store, journal_damage) =
             LmdbStore::open_readable_part(directory).or_else(|fault| {

@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -44,6 +45,11 @@ impl DeviceFile {
             Some(Err(error)) if !is_unsupported(&error) => Err(error),
             _ => Ok(Self { file: File::open(path)?, is_direct: false, position: 0 }),
         }
+    }
+
+    /// Opens a file again, even if its name has been replaced since.
+    pub(crate) fn reopen(file: &File) -> io::Result<Self> {
+        Self::open(format!("/dev/fd/{}", file.as_raw_fd()).as_ref())
     }
 
     /// Whether reads bypass the page cache.
@@ -122,9 +128,10 @@ pub fn evict_files(folder: &Path) -> Result<(), Fault> {
     for entry in entries {
         let path = entry.or_fault("list directory", folder)?.path();
         if path.is_file() {
-            // A dirty page would stay.
+            // A dirty page would stay. The first sync may report a write that failed before this
+            // call, which is the very reason to read the device.
             let file = File::open(&path).or_fault("open file", &path)?;
-            file.sync_data().or_fault("sync file", &path)?;
+            file.sync_data().or_else(|_earlier| file.sync_data()).or_fault("sync file", &path)?;
             page_cache::evict(&file);
         }
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use heed::{CompactionOption, Env, EnvFlags, EnvOpenOptions, WithoutTls};
 use nix::libc::EFAULT;
 
+use crate::device::DeviceFile;
 use crate::fault::{Fault, OrFault};
 use crate::pages::{self, Summary, Sweep};
 use crate::{file, preload, read};
@@ -108,6 +109,7 @@ impl Environment {
     /// a read-only environment, so that is checked after mapping, but before the first lookup.
     pub fn open(path: &Path, options: &Options) -> Result<Self, Fault> {
         if options.sync != Sync::ReadOnly {
+            pages::complete_commit(path)?;
             let data = path.join(DATA_FILE);
             let _whole_or_new = preload::during(&data, || pages::check(&data))?;
             // LMDB maps its lock file too, and initializes a new one.
@@ -115,20 +117,25 @@ impl Environment {
             if find_bad_sector(&lock, u64::MAX).is_some() {
                 file::remove_if_present(&lock)?;
             }
-            return Self::open_checked(path, options);
+            return Self::map(path, options);
         }
         // LMDB must not map a file that is not a valid data file.
         pages::check_start(&path.join(DATA_FILE))?;
-        let environment = Self::open_checked(path, options)?;
+        let environment = Self::map(path, options)?;
         environment.check_cached_pages()?;
         Ok(environment)
     }
 
     /// Opens an environment whose pages the caller knows to be checked.
-    ///
-    /// The environment is never opened with `WRITEMAP`, so that a stray write to memory cannot
-    /// reach the file.
     pub fn open_checked(path: &Path, options: &Options) -> Result<Self, Fault> {
+        if options.sync != Sync::ReadOnly {
+            pages::complete_commit(path)?;
+        }
+        Self::map(path, options)
+    }
+
+    /// Never uses `WRITEMAP`, so that a stray write to memory cannot reach the file.
+    fn map(path: &Path, options: &Options) -> Result<Self, Fault> {
         // LMDB would report a bad sector in the meta pages like a failed write.
         let data = path.join(DATA_FILE);
         if let Some(damage) = find_bad_sector(&data, 2 * platform::machine::page_bytes() as u64) {
@@ -197,7 +204,9 @@ impl Environment {
         match self.heed.copy_to_file(to, CompactionOption::Enabled) {
             // LMDB writes long values straight from the map, so the kernel reads their pages.
             Err(heed::Error::Io(error)) if error.raw_os_error() == Some(EFAULT) => {
-                Err(Fault::corrupt("copy environment", &self.path, "a page is unreadable"))
+                // The check reads the same pages, and finds a bad sector if there is one.
+                self.check_cached_pages()?;
+                Err(Fault::io("copy environment", &self.path, read::transport_error(error)))
             }
             copied => copied.or_fault("copy environment", &self.path),
         }
@@ -269,8 +278,13 @@ impl Environment {
 
 /// Reads the first `bytes` of a file, and returns the fault if they have a bad sector.
 fn find_bad_sector(path: &Path, bytes: u64) -> Option<Fault> {
-    let read = || io::copy(&mut fs::File::open(path)?.take(bytes), &mut io::sink());
-    read::with_retry(read).or_fault("read file", path).err().filter(Fault::is_corruption)
+    let cached = fs::File::open(path).and_then(|file| skip(file, bytes));
+    let read = read::or_from_device(cached, || skip(DeviceFile::open(path)?, bytes));
+    read.or_fault("read file", path).err().filter(Fault::is_corruption)
+}
+
+fn skip(file: impl Read, bytes: u64) -> io::Result<u64> {
+    io::copy(&mut file.take(bytes), &mut io::sink())
 }
 
 #[cfg(test)]

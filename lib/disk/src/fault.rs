@@ -17,7 +17,8 @@ const FULL_BELOW_BYTES: u64 = 4 << 20;
 /// The operation that maps an environment's file.
 pub(crate) const OPEN_ENVIRONMENT: &str = "open environment";
 
-/// A storage error or a broken invariant. Callers must never retry or ignore it.
+/// A storage error or a broken invariant. Callers must never ignore it, and may retry only a
+/// [transport error](Self::is_transport_error).
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", self.without_advice(), advice.as_deref().unwrap_or_default())]
 pub struct Fault {
@@ -118,10 +119,10 @@ impl Fault {
         Self { kind: Kind::Mismatch, ..Self::corrupt(operation, path, what) }
     }
 
-    /// Appends advice for the operator if this fault is corruption. Other faults are unchanged.
+    /// Appends advice for the operator if this fault is corruption, and has none yet.
     #[must_use]
     pub fn advise(mut self, advice: &str) -> Self {
-        if self.is_corruption() {
+        if self.is_corruption() && self.advice.is_none() {
             self.advice = Some(format!("; {advice}").into());
         }
         self
@@ -146,6 +147,17 @@ impl Fault {
     /// Whether the disk is full, or a quota of its file system is used up.
     pub fn is_disk_full(&self) -> bool {
         matches!(&self.cause, Cause::Io(error) if means_full(error))
+    }
+
+    /// Whether a read has failed on its way to the disk, which says nothing about the data.
+    pub fn is_transport_error(&self) -> bool {
+        matches!(&self.cause, Cause::Io(error) if read::is_transport_error(error))
+    }
+
+    /// Whether LMDB has rejected a transaction because another thread's commit has failed at the
+    /// meta page. Only that thread knows why.
+    pub fn follows_failed_commit(&self) -> bool {
+        matches!(self.cause, Cause::Lmdb(heed::Error::Mdb(MdbError::Panic)))
     }
 
     /// Whether the process lacks the permission for a file. That says nothing about the disk.
@@ -188,10 +200,13 @@ impl Fault {
 
 /// Whether a write to a new file in `directory` finds no space. Only that shows every quota.
 pub fn is_full(directory: &Path) -> bool {
-    let mut bytes = io::repeat(1).take(FULL_BELOW_BYTES);
-    let probe =
-        tempfile::tempfile_in(directory).and_then(|mut file| io::copy(&mut bytes, &mut file));
-    probe.is_err_and(|error| means_full(&error))
+    let probe = || {
+        let mut file = tempfile::tempfile_in(directory)?;
+        io::copy(&mut io::repeat(1).take(FULL_BELOW_BYTES), &mut file)?;
+        // A thin volume or a network file system may find out only now.
+        file.sync_data()
+    };
+    probe().is_err_and(|error| means_full(&error))
 }
 
 fn means_full(error: &io::Error) -> bool {

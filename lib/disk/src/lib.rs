@@ -3,8 +3,8 @@
 //! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file, and
 //!   calls in [`ReadAhead`], [`bus_error`], [`descriptors`] and [`malloc`] are the only `unsafe`
 //!   code in this crate.
-//! * [`Fault`] records which operation failed on which path. A fault is never retried: it stops
-//!   the process.
+//! * [`Fault`] records which operation failed on which path. It stops the process, and only a
+//!   [`read`] may be retried.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.
 //! * [`device`] reads past the page cache, and [`bus_error`] reports a bad sector under a map.
 //! * [`ReadAhead`] loads the pages that a long scan is about to read.
@@ -38,7 +38,7 @@ pub mod malloc;
 pub mod pages;
 mod prefetch;
 mod preload;
-mod read;
+pub mod read;
 mod read_ahead;
 pub mod scratch;
 pub mod sealed;

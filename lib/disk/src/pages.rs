@@ -9,6 +9,7 @@
 //! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
 //! * With a [`Sweep`], a check also compares the page cache with the device.
 //! * [`CompactCopy`] reads a compacted copy while LMDB writes it.
+//! * [`complete_commit`] mends a file after a failed write of its meta page.
 //! * [`salvage()`] saves the readable pairs of a file that fails the check.
 //!
 //! Bytes that LMDB never reads are not checked: unused space within a page, free pages, and the
@@ -39,6 +40,7 @@ mod salvage;
 mod source;
 mod sweep;
 mod tree;
+mod unfinished;
 
 use std::fs::File;
 use std::path::Path;
@@ -56,6 +58,7 @@ pub use salvage::{Gap, salvage};
 use source::Source;
 pub use sweep::Sweep;
 use tree::Leaves;
+pub use unfinished::complete_commit;
 
 const OPERATION: &str = "check data file";
 
@@ -87,20 +90,23 @@ pub fn check_with_device(path: &Path) -> Result<(), Fault> {
     check_without_writer(path, Some(&Sweep::whole(path)?)).map(drop)
 }
 
-fn check_without_writer(path: &Path, sweep: Option<&Sweep>) -> Result<Option<Summary>, Fault> {
+fn open_if_written(path: &Path) -> Result<Option<File>, Fault> {
     let file = match File::open(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         opened => opened.or_fault("open data file", path)?,
     };
-    if file.metadata().or_fault("stat data file", path)?.len() == 0 {
-        return Ok(None);
-    }
+    let is_empty = file.metadata().or_fault("stat data file", path)?.len() == 0;
+    Ok((!is_empty).then_some(file))
+}
 
+fn check_without_writer(path: &Path, sweep: Option<&Sweep>) -> Result<Option<Summary>, Fault> {
+    let Some(file) = open_if_written(path)? else { return Ok(None) };
     let checked = compared(&file, path, sweep, |comparison| {
         let metas = Metas::read(&file)?;
         let (newest, older) = metas.in_order()?;
         let checked = check_trees(&file, newest, &mut FreeList::new(newest, older), comparison)?;
-        checked.succession.map(|()| checked.summary)
+        checked.succession.map_err(|damage| unfinished::explain(&file, &metas, damage))?;
+        Ok(checked.summary)
     });
     checked.map(Some)
 }
@@ -200,7 +206,7 @@ fn check_transaction(
     let checked = check_trees(file, own, &mut FreeList::new(own, other), comparison)?;
     // B4 can only be checked if no writer has changed the other meta page in the meantime.
     if Metas::read(file).is_ok_and(|again| again == *metas) {
-        checked.succession?;
+        checked.succession.map_err(|damage| unfinished::explain(file, metas, damage))?;
     }
     Ok(checked.summary)
 }

@@ -1,50 +1,96 @@
-//! Tells a bad sector from a read that has merely failed once.
+//! Tells a bad sector from a read that has failed for another reason.
 //!
-//! A disk reports a bad sector as a read error, and so does a file system that has checksums.
-//! Unlike a write, a read is safe to repeat. If the error repeats, the file is damaged.
+//! A disk reports a bad sector as a read error, and so does a file system that has checksums. The
+//! path to a disk can fail too, which says nothing about the file. Unlike a write, a read is safe
+//! to repeat, so a file counts as damaged only if the device itself reports a medium error twice.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use nix::libc::{EILSEQ, EIO, ENODATA};
+use nix::libc::{EBUSY, EILSEQ, EIO, ENODATA, ENODEV, ENOLINK, ETIMEDOUT};
 
-/// Direct I/O passes on the device's own codes for a medium error and a failed integrity check.
+use crate::device::DeviceFile;
+
+/// The codes of direct I/O for a general error, a medium error and a failed integrity check.
 const MEDIUM_ERRORS: [i32; 3] = [EIO, ENODATA, EILSEQ];
 
-/// A read error that has repeated.
+/// The codes for a lost link, a timeout, and a device that is offline or out of resources.
+const TRANSPORT_ERRORS: [i32; 4] = [ENOLINK, ETIMEDOUT, ENODEV, EBUSY];
+
+/// A read that has failed twice.
 #[derive(Debug, thiserror::Error)]
-#[error("a block is unreadable: {0}")]
-struct Unreadable(io::Error);
+enum FailedRead {
+    #[error("a block is unreadable: {0}")]
+    Medium(io::Error),
+    #[error("the disk is unreachable: {0}")]
+    Transport(io::Error),
+}
 
-/// Runs `read`, and once more if the disk fails it. A second such failure has the kind
-/// `InvalidData`, and a [`Fault`](crate::Fault) that is made from it counts as corruption.
-pub(crate) fn with_retry<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    match read() {
-        Err(error) if is_medium_error(&error) => {}
-        result => return result,
-    }
+/// Fills `into` from the file. A bad sector has the kind `InvalidData`, and a
+/// [`Fault`](crate::Fault) that is made from it counts as corruption.
+pub fn exact_at(file: &File, into: &mut [u8], offset: u64) -> io::Result<()> {
+    let cached = file.read_exact_at(into, offset);
+    or_from_device(cached, || DeviceFile::reopen(file)?.read_exact_at(into, offset))
+}
 
-    match read() {
-        Err(error) if is_medium_error(&error) => {
-            Err(io::Error::new(io::ErrorKind::InvalidData, Unreadable(error)))
-        }
+/// Repeats a read through the page cache on the device, if the disk has failed it. The cache
+/// reports every failure as `EIO`, so only the device can say which it was.
+pub(crate) fn or_from_device<T>(
+    cached: io::Result<T>,
+    read_device: impl FnOnce() -> io::Result<T>,
+) -> io::Result<T> {
+    match cached {
+        Err(error) if is_disk_error(&error) => read_device(),
         result => result,
     }
 }
 
-/// Fills `into` from the file, [`with_retry`].
-pub(crate) fn exact_at(file: &File, into: &mut [u8], offset: u64) -> io::Result<()> {
-    with_retry(|| file.read_exact_at(into, offset))
+/// Runs a direct `read`, and once more if the disk fails it.
+pub(crate) fn with_retry<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let first = match read() {
+        Err(error) if is_disk_error(&error) => error,
+        result => return result,
+    };
+    let second = match read() {
+        Err(error) if is_disk_error(&error) => error,
+        result => return result,
+    };
+
+    if has_code(&first, &TRANSPORT_ERRORS) {
+        Err(transport_error(first))
+    } else if has_code(&second, &TRANSPORT_ERRORS) {
+        Err(transport_error(second))
+    } else {
+        Err(io::Error::new(io::ErrorKind::InvalidData, FailedRead::Medium(second)))
+    }
 }
 
-/// Whether the error is the second failure of [`with_retry`].
+/// Marks the error of a read as one that says nothing about the file.
+pub(crate) fn transport_error(error: io::Error) -> io::Error {
+    io::Error::other(FailedRead::Transport(error))
+}
+
+/// Whether a read has met a bad sector.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|inner| inner.is::<Unreadable>())
+    matches!(failed_read(error), Some(FailedRead::Medium(_)))
 }
 
-fn is_medium_error(error: &io::Error) -> bool {
-    error.raw_os_error().is_some_and(|code| MEDIUM_ERRORS.contains(&code))
+/// Whether a read has not reached the disk.
+pub(crate) fn is_transport_error(error: &io::Error) -> bool {
+    matches!(failed_read(error), Some(FailedRead::Transport(_)))
+}
+
+fn failed_read(error: &io::Error) -> Option<&FailedRead> {
+    error.get_ref()?.downcast_ref()
+}
+
+fn is_disk_error(error: &io::Error) -> bool {
+    has_code(error, &MEDIUM_ERRORS) || has_code(error, &TRANSPORT_ERRORS)
+}
+
+fn has_code(error: &io::Error, codes: &[i32]) -> bool {
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
 
 #[cfg(test)]
@@ -54,25 +100,39 @@ mod tests {
     use super::*;
     use crate::Fault;
 
-    /// Returns the fault of a read that first fails with these codes, and then succeeds.
+    /// Returns the fault of a read whose attempts fail with these codes, and then succeed. The
+    /// first attempt goes through the page cache.
     fn fault_after(codes: &[i32]) -> Option<Fault> {
         let mut errors = codes.iter().copied().map(io::Error::from_raw_os_error);
-        let result = with_retry(|| errors.next().map_or(Ok(()), Err));
+        let mut read = || errors.next().map_or(Ok(()), Err);
+        let result = or_from_device(read(), || with_retry(read));
         result.err().map(|error| Fault::io("read file", "file", error))
     }
 
     #[test]
-    fn only_a_medium_error_that_repeats_is_corruption() {
-        assert!(fault_after(&[EIO]).is_none());
-        assert!(fault_after(&[EIO, EIO]).unwrap().is_corruption());
-        assert!(fault_after(&[ENODATA, EIO]).unwrap().is_corruption());
+    fn only_a_medium_error_that_the_device_repeats_is_corruption() {
+        assert!(fault_after(&[EIO, EIO]).is_none());
+        assert!(fault_after(&[EIO, EIO, EIO]).unwrap().is_corruption());
+        assert!(fault_after(&[EIO, ENODATA, EIO]).unwrap().is_corruption());
         assert!(!fault_after(&[EACCES]).unwrap().is_corruption());
-        assert!(!fault_after(&[EIO, EACCES]).unwrap().is_corruption());
+        assert!(!fault_after(&[EIO, EIO, EACCES]).unwrap().is_corruption());
     }
 
     #[test]
-    fn a_failed_write_is_no_corruption() {
-        let fault = Fault::io("sync file", "file", io::Error::from_raw_os_error(EIO));
-        assert!(!fault.is_corruption());
+    fn a_transport_error_is_retried_and_then_reported_as_what_it_is() {
+        assert!(fault_after(&[EIO, ENOLINK]).is_none());
+
+        for codes in [[EIO, ENOLINK, ENOLINK], [EIO, EIO, ETIMEDOUT], [EIO, ENODEV, EIO]] {
+            let fault = fault_after(&codes).unwrap();
+            assert!(fault.is_transport_error() && !fault.is_corruption(), "{fault}");
+        }
+    }
+
+    #[test]
+    fn a_failed_write_is_neither_corruption_nor_safe_to_repeat() {
+        for code in [EIO, ENOLINK] {
+            let fault = Fault::io("sync file", "file", io::Error::from_raw_os_error(code));
+            assert!(!fault.is_corruption() && !fault.is_transport_error());
+        }
     }
 }

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::fault::{Fault, OrFault};
 use crate::file::write_durably;
-use crate::read;
+use crate::{device, read};
 
 /// The length of the checksum line.
 const SEAL_BYTES: usize = 22;
@@ -24,7 +24,7 @@ pub fn write(path: &Path, text: &[u8]) -> Result<(), Fault> {
 
 /// Reads and verifies the text of the file at `path`. Returns `None` if the file is missing.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Fault> {
-    let mut bytes = match read::with_retry(|| fs::read(path)) {
+    let mut bytes = match read::or_from_device(fs::read(path), || device::read(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.or_fault("read file", path)?,
     };

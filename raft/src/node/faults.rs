@@ -1,8 +1,9 @@
 //! Decides what a storage fault does to the process.
 //!
-//! The process never goes on, because it no longer knows what is on the disk. After a full disk or
-//! a failed check, the node restarts itself: a start waits for space, verifies all data, and
-//! [repairs](crate::repair) what is damaged. Any other fault stops it.
+//! The process never goes on, because it no longer knows what is on the disk. After a full disk, a
+//! failed check or a read that has not reached the disk, the node restarts itself: a start waits
+//! for space, verifies all data, and [repairs](crate::repair) what is damaged. Any other fault
+//! stops it.
 //!
 //! The first fault alone decides. Other threads run on while it is recorded, and what they report
 //! may be its consequence.
@@ -109,7 +110,9 @@ impl Faults {
     /// Returns how the process ends after this fault. Blocks to record damage.
     pub(crate) fn fatal_of(&self, fault: &Fault) -> Fatal {
         self.record_failure();
-        if fault.is_disk_full() && self.options.on_disk_floor == OnDiskFloor::Wait {
+        let may_be_full = fault.is_disk_full() || fault.follows_failed_commit();
+        let waits_for_space = may_be_full && self.options.on_disk_floor == OnDiskFloor::Wait;
+        if waits_for_space || fault.is_transport_error() {
             return Fatal::Restart(fault.to_string());
         }
         if fault.is_held_by_tool() {

@@ -3,7 +3,8 @@
 //! One task per node rereads everything in a loop: the log, then each group's state and snapshots.
 //! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over a part of the
 //! scrub window. Only the first pass after a kill runs at full speed, because damage may have
-//! caused the crash. Damage is a storage fault, which [`faults`](super::faults) handles.
+//! caused the crash. Damage is a storage fault, which [`faults`](super::faults) handles. A step that
+//! cannot reach the disk is repeated.
 //!
 //! A pass reads the device, because the page cache would hide its damage until the next reboot.
 //!
@@ -21,8 +22,9 @@ use std::time::Duration;
 
 use api::GroupId;
 use disk::environment::DATA_FILE;
-use disk::{blocking, device};
+use disk::{Fault, blocking, device};
 use tokio::time::{Instant, sleep, sleep_until};
+use wal::Stop;
 use wal::scrub::Pass as LogPass;
 
 use crate::group::view::Cluster;
@@ -36,8 +38,12 @@ const PASSES_PER_WINDOW: u32 = 5;
 /// The minimum pause between two steps, however short the window is.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// The least time before the steps are counted again.
+/// The least time before the steps are counted again, or one is repeated.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// How long a step may fail to reach the disk before that is a fault (S1). This is longer than the
+/// failover of a storage network takes.
+const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
 /// Scrubs until damage is found. The log or the state reports the fault itself.
 pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>, wal: wal::Wal) {
@@ -82,6 +88,7 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
     let is_urgent = node.checked_ms.borrow().is_none();
     let window = if is_urgent { Duration::ZERO } else { node.options.storage.scrub_window };
     let mut pacer = Pacer { window, cluster, wal, pause: None };
+    let mut outage = Outage::default();
 
     let may_repair = node.options.storage.auto_repair;
     let mut pass = if may_repair { LogPass::repairing() } else { LogPass::default() };
@@ -89,8 +96,12 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
         pacer.wait().await?;
         let wal = wal.clone();
         let (read, next) = blocking::run(move || (wal.scrub(&mut pass), pass)).await.ok()?;
-        node.scrubbed.lock().rows += read.ok()?;
         pass = next;
+        match read {
+            Ok(rows) => outage.record_step(node, rows),
+            Err(Stop::Faulted(fault)) => outage.wait(node, &fault).await?,
+            Err(Stop::Closed) => return None,
+        }
 
         if let Some(damage) = pass.take_repaired() {
             let faults = Arc::clone(&node.faults);
@@ -108,11 +119,45 @@ async fn pass(node: &Node, cluster: &Cluster, wal: &wal::Wal) -> Option<()> {
             if group.is_closed() {
                 break;
             }
-            node.scrubbed.lock().rows += read.ok()?;
             pass = next;
+            match read {
+                Ok(rows) => outage.record_step(node, rows),
+                Err(fault) => outage.wait(node, &fault).await?,
+            }
         }
     }
     Some(())
+}
+
+/// Since when the current step has failed to reach the disk.
+#[derive(Default)]
+struct Outage(Option<Instant>);
+
+impl Outage {
+    fn record_step(&mut self, node: &Node, rows: u64) {
+        node.scrubbed.lock().rows += rows;
+        if self.0.take().is_some() {
+            tracing::info!("the scrubber reaches the disk again");
+        }
+    }
+
+    /// Waits until a failed step may be repeated. Returns `None` if the process ends instead.
+    async fn wait(&mut self, node: &Node, fault: &Fault) -> Option<()> {
+        if !fault.is_transport_error() {
+            return None;
+        }
+        if self.0.is_none() {
+            tracing::warn!(%fault, "the scrubber cannot reach the disk; trying again");
+        }
+
+        let since = *self.0.get_or_insert_with(Instant::now);
+        if since.elapsed() >= OUTAGE_MAX {
+            node.fault(fault);
+            return None;
+        }
+        sleep(RETRY).await;
+        Some(())
+    }
 }
 
 /// Spreads the steps of a pass over its share of the window.

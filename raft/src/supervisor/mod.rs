@@ -178,10 +178,14 @@ impl Node {
 
     /// Repairs the log if that is the cause, and returns how the process ends.
     async fn fail_to_open(&self, cluster: &Cluster, error: &OpenError) -> Fatal {
+        // The repair deletes the node's data, so two processes must have found the damage. Some
+        // devices report an outage like a bad sector.
+        let is_confirmed = self.faults.repairs.is_pending(Part::Log);
         let fatal = self.fatal_of(error);
         let is_in_log = |fault: &&Fault| self.faults.repairable_part(fault) == Some(Part::Log);
         // With a group open, the node restarts first, and then opens none.
-        let may_repair = matches!(fatal, Fatal::Restart(_)) && cluster.view().groups.is_empty();
+        let may_repair =
+            is_confirmed && matches!(fatal, Fatal::Restart(_)) && cluster.view().groups.is_empty();
         let Some(damage) = error.fault().filter(is_in_log).filter(|_| may_repair) else {
             return fatal;
         };

@@ -1,6 +1,6 @@
 //! Opens, verifies and unpacks a snapshot file.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -32,10 +32,9 @@ impl SnapshotFile {
     pub fn open(path: &Path) -> Result<Self, BadSnapshot> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let sha256 = parse_name(&name)?;
-        let file = File::open(path).or_fault("open snapshot", path)?;
-        let bytes = file.metadata().or_fault("measure snapshot", path)?.len();
-        let decoder = GzDecoder::new(BufReader::new(file));
-        let header = read_header(&decoder)?;
+        let file = DeviceFile::open(path).or_fault("open snapshot", path)?;
+        let bytes = fs::metadata(path).or_fault("measure snapshot", path)?.len();
+        let header = read_header(&mut GzDecoder::new(BufReader::new(file)), path)?;
         Ok(Self { path: path.to_owned(), bytes, sha256, header })
     }
 
@@ -106,8 +105,8 @@ impl SnapshotFile {
     /// `Ok` only if the whole file was read and its hash matches.
     pub(super) fn unpack_into(&self, to: &mut impl io::Write) -> Result<(), BadSnapshot> {
         let file = DeviceFile::open(&self.path).or_fault("open snapshot", &self.path)?;
-        let decoder = GzDecoder::new(BufReader::with_capacity(CHUNK, Hashing::new(file)));
-        if read_header(&decoder)? != self.header {
+        let mut decoder = GzDecoder::new(BufReader::with_capacity(CHUNK, Hashing::new(file)));
+        if read_header(&mut decoder, &self.path)? != self.header {
             return Err(BadSnapshot::Content { what: "the header has changed".to_owned() });
         }
 
@@ -183,7 +182,18 @@ pub(crate) fn parse_name(name: &str) -> Result<[u8; 32], BadSnapshot> {
     }
 }
 
-fn read_header(decoder: &GzDecoder<impl io::BufRead>) -> Result<Header, BadSnapshot> {
+fn read_header(
+    decoder: &mut GzDecoder<impl io::BufRead>,
+    path: &Path,
+) -> Result<Header, BadSnapshot> {
+    // The decoder tells why it has no header only at the first read, and it may be the disk.
+    if decoder.header().is_none()
+        && let Err(error) = decoder.read(&mut [0])
+        && !is_bad_gzip(&error)
+    {
+        return Err(disk::Fault::io("read snapshot", path, error).into());
+    }
+
     let extra = decoder.header().and_then(flate2::GzHeader::extra);
     let extra = extra.ok_or_else(|| malformed("no gzip header with snapshot metadata"))?;
     Header::from_extra(extra).map_err(|error| malformed(error.to_string()))

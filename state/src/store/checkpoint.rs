@@ -191,13 +191,13 @@ impl Shared {
             let written = self.write_layer(&environment, checkpoint);
             self.gate.end_checkpoint()?;
             let Err(fault) = written else { return Ok(()) };
-            if !fault.is_disk_full() {
+            // The log needs what the attempt has taken. If it was the meta page that found no
+            // space, LMDB rejects this and every retry, so the node has to restart.
+            if !fault.is_disk_full() || environment.trim().is_err() {
                 self.health.fail(&fault);
                 return Err(fault);
             }
 
-            // The log needs what the attempt has taken.
-            environment.trim().inspect_err(|fault| self.health.fail(fault))?;
             if !self.checkpointer.waits_for_space.swap(true, Ordering::Relaxed) {
                 let group = self.options.group;
                 tracing::error!(%group, %fault, "a checkpoint is waiting for free disk space");

@@ -66,7 +66,8 @@ impl Store {
         Ok(3 + sweep + shards + view.request_rows()? / STEP_REQUESTS)
     }
 
-    /// Runs the next step of a pass. Returns the number of rows read.
+    /// Runs the next step of a pass. Returns the number of rows read. A transport error does not
+    /// stop the store, and the next call repeats the step.
     ///
     /// Blocks on the disk.
     pub fn scrub(&self, pass: &mut Pass) -> Result<u64, Fault> {
@@ -75,7 +76,9 @@ impl Store {
         let of_snapshot = matches!(pass.at, At::Snapshots(_));
         step(shared, pass).map_err(|fault| {
             let fault = if of_snapshot { fault } else { recovery::advised(fault, self.group()) };
-            shared.health.fail_unless_closing(&fault);
+            if !fault.is_transport_error() {
+                shared.health.fail_unless_closing(&fault);
+            }
             fault
         })
     }
@@ -109,7 +112,7 @@ impl Store {
 
 fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
     let mut report = VerifyReport::default();
-    let next = match std::mem::take(&mut pass.at) {
+    let next = match pass.at.clone() {
         At::Pages => check_pages(shared, &mut pass.sweep)?,
         At::Small => {
             verify::verify_sealed(&shared.gate.view()?, &mut report)?;

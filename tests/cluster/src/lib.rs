@@ -56,6 +56,7 @@ pub mod desync;
 pub mod dialect;
 pub mod disk;
 pub mod etcd;
+pub mod failing_io;
 pub mod frames;
 pub mod go;
 pub mod halt;

@@ -102,12 +102,27 @@ impl LoopDisk {
         (0..IMAGE_BYTES).step_by(BLOCK_BYTES).filter(is_block).collect()
     }
 
+    /// Makes the device fail all writes, until [`allow_writes`](Self::allow_writes).
+    pub fn fail_writes(&self) {
+        self.run("chattr +i image");
+    }
+
+    /// Lets the device write again.
+    pub fn allow_writes(&self) {
+        self.run("chattr -i image");
+    }
+
+    /// Whether a new file can be created and synced.
+    pub fn is_writable(&self) -> bool {
+        let probe = self.path("probe");
+        File::create(&probe).and_then(|file| file.sync_all()).and(fs::remove_file(probe)).is_ok()
+    }
+
     /// Makes the device drop all further writes. The caller must kill the node, and then
     /// [`remount`](Self::remount).
     pub fn cut_power(&self) {
-        self.run("chattr +i image");
-        let written = File::create(self.path("probe")).and_then(|file| file.sync_all());
-        assert!(written.is_err(), "the device still writes; put TMPDIR on ext4");
+        self.fail_writes();
+        assert!(!self.is_writable(), "the device still writes; put TMPDIR on ext4");
     }
 
     /// Empties the disk's page cache and voids the last check, as a reboot does. The node must be

@@ -3,6 +3,7 @@
 //! Clients read throughout, because their errors must not change how a node handles its damage.
 
 mod devices;
+mod environment;
 
 use std::fs;
 use std::os::unix::fs::FileExt;

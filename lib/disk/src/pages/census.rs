@@ -1,6 +1,7 @@
 //! Checks that every page is accounted for exactly once, as either used or free (B1).
 
 use super::damage::{Damage, expect};
+use super::meta::NO_PAGE;
 
 /// Tracks which pages have been seen.
 pub(super) struct Census {
@@ -8,6 +9,8 @@ pub(super) struct Census {
     seen: Vec<u64>,
     file_pages: u64,
     last_page: u64,
+    /// The highest page that has been seen.
+    highest: u64,
     used: u64,
     free: u64,
     /// Free pages past the end of the file. LMDB does not write a page that it allocated and freed
@@ -16,11 +19,13 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Creates a census in which only the meta pages have been seen.
+    /// Creates a census in which only the meta pages have been seen. `last_page` is [`NO_PAGE`] if
+    /// it is unknown.
     pub(super) fn new(file_pages: u64, last_page: u64) -> Result<Self, Damage> {
         let pages = usize::try_from(file_pages).expect("the page count fits in usize");
         let seen = vec![0; pages.div_ceil(64)];
-        let mut census = Self { seen, file_pages, last_page, used: 0, free: 0, beyond: Vec::new() };
+        let beyond = Vec::new();
+        let mut census = Self { seen, file_pages, last_page, highest: 0, used: 0, free: 0, beyond };
         census.claim(0)?;
         census.claim(1)?;
         Ok(census)
@@ -32,6 +37,7 @@ impl Census {
         expect(page <= last, page, || format!("in use, but {last} is the last page"))?;
         expect(page < self.file_pages, page, || "in use, but past the end of the file".to_owned())?;
         self.used += 1;
+        self.highest = self.highest.max(page);
         self.mark(page)
     }
 
@@ -45,6 +51,7 @@ impl Census {
         let last = self.last_page;
         expect(page <= last, page, || format!("free, but {last} is the last page"))?;
         self.free += 1;
+        self.highest = self.highest.max(page);
         if page < self.file_pages {
             return self.mark(page);
         }
@@ -60,7 +67,7 @@ impl Census {
             return Err(Damage::Page { number, what: "on the free list twice".to_owned() });
         }
         let seen = self.used + self.free;
-        let last = self.last_page;
+        let last = if self.last_page == NO_PAGE { self.highest } else { self.last_page };
         if seen == last.saturating_add(1) {
             return Ok((self.used, self.free));
         }

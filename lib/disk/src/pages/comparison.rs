@@ -65,9 +65,12 @@ impl<'s> Comparison<'s> {
         // A commit that changes the meta pages meanwhile also rewrites them on the device.
         let Ok(cached) = Metas::read(file) else { return Ok(()) };
         for _ in 0..META_READS {
-            let stored = Metas::read_with(|into, offset| self.device.read_exact_at(into, offset));
-            if stored.is_ok_and(|stored| stored == cached) {
-                return Ok(());
+            match Metas::read_with(|into, offset| self.device.read_exact_at(into, offset)) {
+                Ok(stored) if stored == cached => return Ok(()),
+                Err(Damage::Io(error)) if !read::is_unreadable(&error) => {
+                    return Err(Damage::Io(error));
+                }
+                Ok(_) | Err(_) => {}
             }
             thread::sleep(META_PAUSE);
             if !Metas::read(file).is_ok_and(|again| again == cached) {

@@ -21,6 +21,11 @@ pub(super) enum Damage {
     File(String),
     /// The pages in the page cache are intact, but the device does not have them.
     Mismatch(String),
+    /// This transaction is whole, but its meta page has an old id.
+    Unfinished {
+        /// The id that it should have.
+        transaction: u64,
+    },
 }
 
 impl Damage {
@@ -32,6 +37,14 @@ impl Damage {
             }
             Self::File(what) => Fault::corrupt(operation, path, what),
             Self::Mismatch(what) => Fault::mismatch(operation, path, what),
+            Self::Unfinished { transaction } => {
+                let what = format!(
+                    "the meta page of transaction {transaction} has an old id, after a failed \
+                     write or a flipped bit"
+                );
+                Fault::corrupt(operation, path, what)
+                    .advise("nothing is lost: start the node, which completes that commit")
+            }
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 
 use super::damage::{Damage, expect};
 use super::field::{u16_at, u32_at, u64_at};
@@ -29,6 +30,9 @@ const DEPTH_MAX: u16 = 32;
 
 /// The size of the used part of a meta page.
 const META_BYTES: usize = HEADER_BYTES + 136;
+
+/// Where a meta page has its last page, which the transaction id follows.
+const LAST_PAGE_AT: usize = 40 + 2 * TREE_BYTES;
 
 /// No machine can map more than this, so a larger map size is corrupt.
 const MAP_BYTES_MAX: u64 = 1 << 47;
@@ -110,8 +114,8 @@ impl Meta {
             map_bytes: u64_at(page, 32),
             free: tree(40)?,
             main: tree(40 + TREE_BYTES)?,
-            last_page: u64_at(page, 40 + 2 * TREE_BYTES),
-            transaction: u64_at(page, 48 + 2 * TREE_BYTES),
+            last_page: u64_at(page, LAST_PAGE_AT),
+            transaction: u64_at(page, LAST_PAGE_AT + 8),
         })
     }
 
@@ -140,6 +144,16 @@ impl Meta {
         let pages = map / page_bytes;
         let last = self.last_page;
         expect((1..pages).contains(&last), number, || format!("bad last page {last} of {pages}"))
+    }
+
+    /// Writes the last page and the transaction id to this meta page, and syncs them. Both lie in
+    /// one sector.
+    #[expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
+    pub(super) fn write_position(&self, file: &File) -> io::Result<()> {
+        let fields = [self.last_page, self.transaction].map(u64::to_ne_bytes);
+        let page_start = self.transaction % 2 * self.page_bytes as u64;
+        file.write_all_at(fields.as_flattened(), page_start + LAST_PAGE_AT as u64)?;
+        file.sync_data()
     }
 
     /// Whether this transaction came right after `older`.

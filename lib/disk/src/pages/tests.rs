@@ -5,3 +5,4 @@ mod flips;
 mod generated;
 mod real;
 mod salvage;
+mod unfinished;

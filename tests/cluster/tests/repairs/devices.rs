@@ -3,6 +3,7 @@
 //! These tests need root, loop devices and btrfs, so only `cargo xtask soak` runs them.
 
 mod random_faults;
+mod write_outages;
 
 use std::fs;
 use std::path::PathBuf;
