@@ -11,6 +11,7 @@ mod links;
 mod load;
 mod maps;
 mod nodes;
+mod outage;
 mod processes;
 mod proxy;
 

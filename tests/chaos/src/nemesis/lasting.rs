@@ -1,30 +1,23 @@
 //! The liveness phase: a leader half works until the other nodes have shown that they serve.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use tests::Command;
-use tokio::time::sleep;
 
-use super::{Injected, POLL_INTERVAL};
+use super::Injected;
+use super::outage::{self, OUTAGE_MAX};
 use crate::faults::Kind;
 use crate::rules::{Action, Direction, Rule, cut};
 use crate::sandbox;
 use crate::testbed::Testbed;
 use crate::tracer::Syncs;
 
-/// Several times the promised outage, because the machine is busy. The simulation checks the time.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
-
 /// How long all requests must succeed in a row.
 const SERVED_FOR: Duration = Duration::from_secs(8);
 
 /// Longer than the phase.
 const HUNG_FOR: Duration = Duration::from_secs(600);
-
-/// More than fits into one packet.
-const VALUE_BYTES: usize = 3_000;
 
 impl Testbed {
     /// Gives a leader the lasting fault that `seed` selects. Fails unless the other nodes serve
@@ -56,7 +49,8 @@ impl Testbed {
             }
         };
         self.sandbox.set_rules(n, &rules)?;
-        let outage = self.outage_of(&self.others(rng, &[n])).await;
+        let others = self.clients_of(&self.others(rng, &[n]));
+        let outage = outage::measure(&others, SERVED_FOR).await;
         self.sandbox.set_rules(n, &[])?;
         drop(tracer);
 
@@ -67,31 +61,5 @@ impl Testbed {
             return Ok(format!("{fault}: no request failed"));
         }
         Ok(format!("{fault}: the last error came after {outage:.1?}"))
-    }
-
-    /// Writes and reads through these nodes until all serve steadily. Returns when one last failed.
-    async fn outage_of(&self, nodes: &[usize]) -> Result<Duration, String> {
-        let start = Instant::now();
-        let value = "v".repeat(VALUE_BYTES);
-        let mut outage = Duration::ZERO;
-        for (number, n) in nodes.iter().cycle().enumerate() {
-            let node = &self.member(*n).node;
-            let key = number.to_string();
-            let put = Command::put_key("lasting", &key, &value);
-            for command in [put, Command::get_key("lasting", &key)] {
-                let reply = node.send(&command).await;
-                if !reply.as_ref().is_ok_and(|response| response.status == 200) {
-                    outage = start.elapsed();
-                }
-                if outage > OUTAGE_MAX {
-                    return Err(format!("{} responds with {reply:?}", node.name));
-                }
-            }
-            if start.elapsed() > outage + SERVED_FOR {
-                break;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(outage)
     }
 }
