@@ -8,8 +8,9 @@
 //! * [`plan`] derives a schedule from the seed and the [`faults`] that this machine supports.
 //! * [`sandbox`] provides addresses, disks and packet [`rules`]. [`packet_delay`] delays packets,
 //!   and [`tracer`] delays or fails syncs.
+//! * [`name_servers`] serve the nodes' host names, and [`resolver`] makes a process ask them.
 //! * [`member`] manages one node's process, and [`clock`] skews its wall clock.
-//! * [`proxy`] runs the shipped proxy in front of the nodes.
+//! * [`proxy`] runs the shipped proxy in front of the nodes, with the [`gateway_launcher`].
 //! * [`client`] is the workload. It takes keys from the [`key_pool`] and records results in the
 //!   [`context`]. A third of the clients use [`grpc`].
 //! * [`testbed`] combines these into a cluster, [`nemesis`] injects one fault, and [`run`] executes
@@ -47,14 +48,17 @@ pub mod crashes;
 pub mod evidence;
 pub mod faults;
 pub mod flood;
+pub mod gateway_launcher;
 pub mod grpc;
 pub mod key_pool;
 pub mod member;
+pub mod name_servers;
 pub mod nemesis;
 pub mod packet_delay;
 pub mod plan;
 pub mod proxy;
 pub mod reshard;
+pub mod resolver;
 pub mod rules;
 pub mod run;
 pub mod sandbox;

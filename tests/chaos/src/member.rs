@@ -86,6 +86,9 @@ impl Member {
             return;
         }
         let mut wrapper = sandbox.wrapper(self.n);
+        if let Some(servers) = sandbox.name_servers() {
+            wrapper.extend(servers.resolver.wrapper());
+        }
         wrapper.extend_from_slice(before);
         let mut environment = self.environment.lock().clone();
         // Clients are in another namespace, and most plans have no auth.

@@ -9,7 +9,6 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use tests::binary;
 use tests::ca::{Pair, TestCa};
 use tests::proxy::{Proxy, ProxyConfig, proxy_leaf};
 
@@ -31,6 +30,8 @@ pub struct ProxyProcess {
     ca: PathBuf,
     certificate: Pair,
     nodes: [String; NODES],
+    /// The program that is started as the gateway's `rdb`.
+    gateway: PathBuf,
     // Locked to start and kill the proxy.
     proxy: Mutex<Option<Proxy>>,
 }
@@ -41,12 +42,18 @@ impl ProxyProcess {
         shell::has("haproxy")
     }
 
-    /// Prepares a proxy for the nodes at these addresses, without starting it.
+    /// Prepares a proxy for the nodes at these addresses, without starting it. `gateway` is `rdb`,
+    /// or a [launcher](crate::gateway_launcher).
     ///
     /// # Errors
     ///
     /// If no port is free.
-    pub fn make(root: &Path, authority: &TestCa, nodes: [String; NODES]) -> Result<Self, String> {
+    pub fn make(
+        root: &Path,
+        authority: &TestCa,
+        nodes: [String; NODES],
+        gateway: PathBuf,
+    ) -> Result<Self, String> {
         let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
         let claim = |port: u16| {
             let name = SocketAddr::from_abstract_name(format!("rdb-chaos-{port}")).ok()?;
@@ -62,6 +69,7 @@ impl ProxyProcess {
             ca: authority.ca.clone(),
             certificate: authority.issue("proxy", &proxy_leaf()),
             nodes,
+            gateway,
             proxy: Mutex::default(),
         })
     }
@@ -79,7 +87,7 @@ impl ProxyProcess {
             ca: &self.ca,
             certificate: self.certificate.clone(),
             nodes: self.nodes.clone(),
-            binary: binary::path(),
+            binary: self.gateway.clone(),
         };
         self.proxy.lock().get_or_insert_with(|| Proxy::begin(&proxy_config));
     }

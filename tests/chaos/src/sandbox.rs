@@ -2,7 +2,8 @@
 //!
 //! With root privileges, each node gets an in-memory file system and a network namespace. A bridge
 //! joins the nodes and the clients. It has its own namespace, so that the host's packet filters do
-//! not see traffic between nodes. Without privileges, nodes listen on otherwise unused loopback
+//! not see traffic between nodes. The name servers and a host that only drops packets have
+//! namespaces like the nodes. Without privileges, nodes listen on otherwise unused loopback
 //! addresses.
 //!
 //! All resources are named after the run and removed on drop. A killed run leaves them behind, and
@@ -17,6 +18,7 @@ use nix::sys::signal::Signal;
 use tests::{process, tools};
 
 use crate::faults::{Kind, Need};
+use crate::name_servers::{self, NameServers};
 use crate::plan::HOSTS;
 use crate::proxy::ProxyProcess;
 use crate::rules::{self, Rule};
@@ -28,6 +30,11 @@ const MARK: &str = "rdbchaos";
 pub const DISK_BYTES: u64 = 768 << 20;
 const CGROUPS: &str = "/sys/fs/cgroup";
 
+/// The indexes of the name servers' hosts, in the order in which the resolver asks them.
+pub const NAME_SERVERS: [usize; 2] = [HOSTS, HOSTS + 1];
+/// The index of a host on which nothing runs. It has the last namespace.
+pub const SILENT_HOST: usize = HOSTS + 2;
+
 /// The resources of one run.
 #[derive(Debug)]
 pub struct Sandbox {
@@ -37,6 +44,7 @@ pub struct Sandbox {
     mounts: Vec<PathBuf>,
     /// The created cgroups.
     cgroups: Vec<PathBuf>,
+    name_servers: Option<NameServers>,
 }
 
 #[derive(Debug)]
@@ -81,6 +89,7 @@ impl Sandbox {
             net: Net::Loopback(prefix(127, id)),
             mounts: Vec::new(),
             cgroups: Vec::new(),
+            name_servers: None,
         };
         if is_root() {
             sweep();
@@ -91,6 +100,9 @@ impl Sandbox {
             if shell::has("ip") && shell::has("nft") {
                 sandbox.net = Net::Namespaces(free_prefix(id)?);
                 sandbox.make_namespaces()?;
+                if NameServers::is_offered() {
+                    sandbox.name_servers = Some(NameServers::start(&sandbox, root)?);
+                }
             }
         } else {
             for n in 0..HOSTS {
@@ -104,6 +116,19 @@ impl Sandbox {
     pub fn address(&self, n: usize) -> Ipv4Addr {
         let (Net::Namespaces([a, b, c]) | Net::Loopback([a, b, c])) = self.net;
         Ipv4Addr::new(a, b, c, u8::try_from(n + 1).unwrap_or(u8::MAX))
+    }
+
+    /// How other nodes and the gateway address a node: by name, if there are name servers.
+    pub fn host(&self, n: usize) -> String {
+        match self.name_servers {
+            Some(_) => name_servers::host_name(n),
+            None => self.address(n).to_string(),
+        }
+    }
+
+    /// The name servers, if the machine supports them.
+    pub fn name_servers(&self) -> Option<&NameServers> {
+        self.name_servers.as_ref()
     }
 
     /// The clients' address. On loopback, clients also use others.
@@ -181,7 +206,7 @@ impl Sandbox {
     }
 
     /// Runs a command in the node's network namespace and returns its output.
-    fn inside(&self, n: usize, command: &[&str], input: &str) -> Result<String, String> {
+    pub(crate) fn inside(&self, n: usize, command: &[&str], input: &str) -> Result<String, String> {
         let wrapper = self.wrapper(n);
         let words: Vec<_> =
             wrapper.iter().map(String::as_str).chain(command.iter().copied()).collect();
@@ -246,7 +271,7 @@ impl Sandbox {
             format!("addr add {}/24 dev {uplink}", self.clients()),
             format!("link set {uplink} up"),
         ];
-        for n in 0..HOSTS {
+        for n in 0..=SILENT_HOST {
             let (own, address) = (self.namespace(n), self.address(n));
             script.extend([
                 format!("netns add {own}"),
@@ -268,6 +293,8 @@ impl Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
+        self.name_servers = None;
+
         // The processes have exited by now. Deleting a namespace removes its links only
         // asynchronously, and this process's next sandbox needs the uplink's name.
         if matches!(self.net, Net::Namespaces(_)) {

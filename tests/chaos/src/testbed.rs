@@ -13,11 +13,12 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tests::ca::{Leaf, TestCa};
 use tests::node::Described;
-use tests::{Client, Credentials, Node, Protocol};
+use tests::{Client, Credentials, Node, Protocol, binary};
 use tokio::time::sleep;
 
 use crate::clock::WallClock;
 use crate::context::Context;
+use crate::gateway_launcher;
 use crate::member::Member;
 use crate::plan::{GUEST, HOSTS, NODES, Plan, Settings, Slow};
 use crate::proxy::ProxyProcess;
@@ -82,16 +83,13 @@ impl Testbed {
         let authority = TestCa::new(root, "ca");
         let names: Vec<_> = (0..HOSTS).map(|n| format!("rdb_replica_{n}")).collect();
         let base = |n| format!("https://{}:{HTTPS_PORT}", sandbox.address(n));
-        let proxy = ProxyProcess::is_offered().then(|| {
-            let listens = |n| format!("{}:{HTTPS_PORT}", sandbox.address(n));
-            ProxyProcess::make(root, &authority, std::array::from_fn(listens))
-        });
+        let proxy = ProxyProcess::is_offered().then(|| make_proxy(root, &authority, &sandbox));
         let proxy = proxy.transpose()?;
         let nodes = names.iter().enumerate().map(|(n, name)| (name.clone(), base(n)));
         let endpoints = nodes.chain(proxy.as_ref().map(|proxy| ("proxy".to_owned(), proxy.base())));
         let endpoints = endpoints.collect();
         let context = Arc::new(Context::new(endpoints, authority.ca.clone(), plan.load.clone()));
-        let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", sandbox.address(n));
+        let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", sandbox.host(n));
         let mut hosts = Vec::new();
         for (n, name) in names.iter().enumerate() {
             // The guest has one initial member as a seed, and is not a seed of any other node.
@@ -326,6 +324,20 @@ impl Testbed {
         }
         Ok(())
     }
+}
+
+fn make_proxy(root: &Path, authority: &TestCa, sandbox: &Sandbox) -> Result<ProxyProcess, String> {
+    let gateway = match sandbox.name_servers() {
+        Some(servers) => {
+            let listed = |n| format!("rdb_replica_{n}={}:{HTTPS_PORT}", sandbox.host(n));
+            let nodes = Vec::from_iter((0..NODES).map(listed)).join(",");
+            gateway_launcher::write(root, &servers.resolver, &nodes)?
+        }
+        None => binary::path(),
+    };
+
+    let listens = |n| format!("{}:{HTTPS_PORT}", sandbox.address(n));
+    ProxyProcess::make(root, authority, std::array::from_fn(listens), gateway)
 }
 
 fn command(

@@ -98,6 +98,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
 pub(super) const FOR_ROOT: &[Tool] = &[
     // Builds the base images if they cannot be pulled.
     Tool::new("debootstrap", Apt, &["debootstrap"], &[Containers]),
+    Tool::new("dnsmasq-base", Apt, &["dnsmasq"], &[Faults]),
     Tool::new("iproute2", Apt, &["ip"], &[Faults, Containers, Package, Console, Helm]),
     Tool::new("iptables", Apt, &["iptables"], &[Faults, Helm]),
     Tool::new("nftables", Unpacked, &["nft"], &[Faults]).checked_by(&["nft --version"]),
