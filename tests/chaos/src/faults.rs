@@ -55,6 +55,12 @@ pub enum Kind {
     Distance,
     /// Reorders packets to a node.
     Reorder,
+    /// Silences the first name server, and restarts a leader and the proxy.
+    DeadNameServer,
+    /// Makes both name servers silent or refusing, and restarts a leader.
+    NoDns,
+    /// Gives every name a first address that drops packets, and restarts a leader and the proxy.
+    SilentAddress,
     /// Delays a leader's disk syncs.
     SlowDisk,
     /// Fails one of a node's disk syncs.
@@ -112,6 +118,8 @@ pub enum Need {
     Namespaces,
     /// Network namespaces and a netfilter queue.
     Queue,
+    /// Network namespaces and dnsmasq.
+    Dns,
     /// A file system for each node.
     Disks,
     /// strace.
@@ -124,11 +132,11 @@ pub enum Need {
     Proxy,
 }
 
-use Need::{Cgroups, Disks, Faketime, Namespaces, Nothing, Proxy, Queue, Tracer};
+use Need::{Cgroups, Disks, Dns, Faketime, Namespaces, Nothing, Proxy, Queue, Tracer};
 
 impl Kind {
     /// All kinds, with their names in histories and their requirements.
-    pub const ALL: [(Self, &'static str, Need); 49] = [
+    pub const ALL: [(Self, &'static str, Need); 52] = [
         (Self::KillLeader, "kill-leader", Nothing),
         (Self::KillFollower, "kill-follower", Nothing),
         (Self::KillTwo, "kill-two", Nothing),
@@ -155,6 +163,9 @@ impl Kind {
         (Self::Delay, "delay", Queue),
         (Self::Distance, "distance", Queue),
         (Self::Reorder, "reorder", Queue),
+        (Self::DeadNameServer, "dead-name-server", Dns),
+        (Self::NoDns, "no-dns", Dns),
+        (Self::SilentAddress, "silent-address", Dns),
         (Self::SlowDisk, "slow-disk", Tracer),
         (Self::BrokenDisk, "broken-disk", Tracer),
         (Self::FullDisk, "full-disk", Disks),
@@ -197,6 +208,11 @@ impl Kind {
             self,
             Self::Join | Self::Drain | Self::RemoveDrained | Self::RemoveDead | Self::Wipe
         )
+    }
+
+    /// Whether this fault breaks name resolution.
+    pub fn is_dns(self) -> bool {
+        matches!(self, Self::DeadNameServer | Self::NoDns | Self::SilentAddress)
     }
 
     /// Looks up a kind by name.

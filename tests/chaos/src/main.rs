@@ -95,7 +95,7 @@ async fn run_and_check(args: &Args, kinds: &[Kind]) -> Result<ExitCode, String> 
     let length = Duration::from_secs(args.seconds);
     let mut plan = Plan::new(args.seed, length, kinds, args.replicas.into());
     if args.upgrade {
-        plan.previous_release = Some(released::binary(released::V0_6).await);
+        plan.upgrade_from(released::binary(released::V0_6).await);
     }
 
     let root = tempfile::Builder::new().prefix("rdb-chaos-").tempdir();

@@ -6,6 +6,7 @@
 mod connections;
 mod directories;
 mod disks;
+mod dns;
 mod lasting;
 mod links;
 mod load;
@@ -98,6 +99,9 @@ impl Testbed {
             Kind::Delay => self.delay(rng, hold).await,
             Kind::Distance => self.distance(rng, hold).await,
             Kind::Reorder => self.reorder(rng, hold).await,
+            Kind::DeadNameServer => self.silence_name_server(rng, hold).await,
+            Kind::NoDns => self.stop_dns(rng, hold).await,
+            Kind::SilentAddress => self.list_silent_address(rng, hold).await,
             Kind::SlowDisk => self.slow_disk(rng, hold).await,
             Kind::BrokenDisk => self.break_disk(rng).await,
             Kind::FullDisk => self.fill_disk(rng, hold).await,

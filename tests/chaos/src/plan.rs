@@ -30,6 +30,8 @@ const OVERHEAD: Duration = Duration::from_secs(3);
 
 /// The overhead of a membership change, which moves replicas away and back.
 const CHANGE_OVERHEAD: Duration = Duration::from_secs(5);
+/// The overhead of a DNS fault, which waits for a failover, a restart and slow lookups.
+const DNS_OVERHEAD: Duration = Duration::from_secs(10);
 /// Added to the duration of [`Kind::Distance`], so that nodes can measure the longer round trip.
 const MEASURING: Duration = Duration::from_secs(5);
 /// All membership changes and [`Kind::Distance`] are scheduled within this many faults, which
@@ -167,7 +169,11 @@ fn faults(rng: &mut SmallRng, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
             let mut ms = |from, to| Duration::from_millis(rng.random_range(from..to));
             let (calm, hold) = (ms(500, 3_000), ms(1_500, 5_000));
             let hold = if kind == Kind::Distance { hold + MEASURING } else { hold };
-            let overhead = if kind.is_change() { CHANGE_OVERHEAD } else { OVERHEAD };
+            let overhead = match kind {
+                _ if kind.is_change() => CHANGE_OVERHEAD,
+                _ if kind.is_dns() => DNS_OVERHEAD,
+                _ => OVERHEAD,
+            };
             let Some(rest) = left.checked_sub(calm + hold + overhead) else { continue };
             let due = run - left;
             left = rest;

@@ -20,6 +20,11 @@ const PORTS_FROM: u16 = 27_000;
 /// The proxy needs two consecutive ports.
 const PAIRS_OF_PORTS: u16 = 1_000;
 
+const CONNECTED: &str = "connected to a node";
+/// What the gateway logs about its connections. HAProxy's lines in the same log also name nodes.
+const GATEWAY_EVENTS: [&str; 3] =
+    [CONNECTED, "disconnected from a node", "cannot connect to a node"];
+
 /// The proxy of a run. Dropping it kills the process.
 #[derive(Debug)]
 pub struct ProxyProcess {
@@ -101,6 +106,20 @@ impl ProxyProcess {
     /// The proxy's process id, while it runs.
     pub fn pid(&self) -> Option<u32> {
         self.proxy.lock().as_ref().map(Proxy::pid)
+    }
+
+    /// Checks that the gateway is connected to the node with this name, according to its log.
+    ///
+    /// # Errors
+    ///
+    /// If it is not. The error quotes the gateway's last line about that node.
+    pub fn is_connected(&self, node: &str) -> Result<(), String> {
+        let log = self.proxy.lock().as_ref().map(Proxy::log).unwrap_or_default();
+        let is_event = |line: &&str| GATEWAY_EVENTS.iter().any(|event| line.contains(event));
+        match log.lines().filter(is_event).rfind(|line| line.contains(node)) {
+            Some(line) if line.contains(CONNECTED) => Ok(()),
+            last => Err(format!("the gateway is not connected to {node}: {last:?}")),
+        }
     }
 
     /// The proxy's exit status and log, if it exited on its own.

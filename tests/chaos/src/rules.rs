@@ -39,6 +39,8 @@ pub enum Action {
     Lose(u8),
     /// The connection is reset.
     Reset,
+    /// The sender is told that the port is closed.
+    Refuse,
 }
 
 /// Returns rules that drop all packets to and from `peers`.
@@ -73,6 +75,7 @@ pub fn script(rules: &[Rule]) -> String {
                     format!("numgen random mod 100 < {percent} counter drop")
                 }
                 Action::Reset => "meta l4proto tcp counter reject with tcp reset".to_owned(),
+                Action::Refuse => "counter reject".to_owned(),
             };
             let _infallible = writeln!(text, "ip {address} {{ {peers} }} {action}");
         }

@@ -62,6 +62,7 @@ pub fn kinds() -> Vec<Kind> {
         Need::Nothing => true,
         Need::Namespaces => namespaces,
         Need::Queue => namespaces && shell::has("iptables"),
+        Need::Dns => namespaces && NameServers::is_offered(),
         Need::Disks => root,
         Need::Tracer => shell::has("strace"),
         Need::Cgroups => root && Path::new(CGROUPS).join("memory/memory.limit_in_bytes").exists(),
