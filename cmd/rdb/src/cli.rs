@@ -208,12 +208,14 @@ struct ShowArgs {
 #[command(mut_args = |arg| arg.env(None))]
 struct RestoreArgs {
     /// A backup or an etcd snapshot, as a file or an S3 object, or a destination of backups: a
-    /// directory or `s3://BUCKET/PREFIX`. `-` is stdin, which is saved in TMPDIR.
+    /// directory or `s3://BUCKET/PREFIX`. `-` is stdin, which is saved in TMPDIR or, if that is
+    /// not writable, in the data directory.
     #[arg(value_name = "SOURCE")]
     backup: PathBuf,
     #[command(flatten)]
     source: SourceArgs,
-    /// The collection for the keys of an etcd snapshot [default: etcd].
+    /// The collection for the keys of an etcd snapshot [default: the only one in etcd.listen, or
+    /// else etcd].
     #[arg(long, value_name = "COLLECTION", value_parser = parse_collection)]
     into: Option<String>,
     /// Accept an etcd snapshot without a checksum, such as the db file of a member that stopped

@@ -11,7 +11,6 @@ use std::path::Path;
 use api::RowKind;
 use api::auth::{ADMIN, Token, TokenHash};
 use api::moves::{MovedRow, Part};
-use api::wire::etcd::DEFAULT_STORE;
 use archive::{ErrorKind, S3Options, Source};
 use clap::Args;
 use cli::backup::SourceArgs;
@@ -20,6 +19,7 @@ use raft::host::clock::{Clock, SystemClock};
 use tokio::sync::{mpsc, oneshot};
 
 use self::contents::{Contents, Opened, PartError};
+use self::etcd::Target;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::{node, output};
@@ -92,13 +92,13 @@ pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Resul
     }
 
     let into = options.into.as_deref();
-    let contents = Contents::verify(source, into.unwrap_or(DEFAULT_STORE))?;
+    let target = Target { data: &config.node.data, stores: &config.node.etcd_stores, into };
+    let contents = Contents::verify(source, target)?;
     match &contents {
         Contents::Snapshot { source, conversion } => {
             if !options.skips_hash_check {
                 conversion.snapshot.require_digest(&source.to_string()).map_err(Failure::usage)?;
             }
-            etcd::check_node(&config, into)?;
         }
         Contents::Backup { .. } if into.is_some() => {
             return Err(Failure::usage("--into is only for an etcd snapshot"));
@@ -113,9 +113,9 @@ pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Resul
     Ok(node::run(config, Some(Restore { contents, options })))
 }
 
-/// Fails unless the whole source can be restored.
-pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
-    Contents::verify(source.clone(), DEFAULT_STORE).map(drop)
+/// Fails unless the whole source can be restored. It may take space on the volume of `data`.
+pub(crate) fn verify(source: &Source, data: &Path) -> Result<(), Failure> {
+    Contents::verify(source.clone(), Target { data, stores: &[], into: None }).map(drop)
 }
 
 impl From<archive::Error> for Failure {

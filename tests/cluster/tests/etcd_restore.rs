@@ -82,7 +82,7 @@ async fn a_snapshot_with_auth_closes_every_node_of_the_restored_cluster() {
     cluster.shell(&format!("{ctl} --user root:word snapshot save night.db")).ok();
 
     wipe(&cluster);
-    let elsewhere = "night.db --etcd-listen=kube=localhost:1 --etcd-optional";
+    let elsewhere = "night.db --etcd-listen=kube=localhost:1,events=localhost:2 --etcd-optional";
     cluster.shell(&format!("{RESTORE} {elsewhere}")).fails(2, "--into");
 
     let token = cluster.shell(&format!("{RESTORE} night.db")).ok();
@@ -101,6 +101,23 @@ async fn a_snapshot_with_auth_closes_every_node_of_the_restored_cluster() {
     wait_unauthorized(&cluster.node(1).client).await;
     assert!(cluster.operator().kv("etcd").get("secret").await.unwrap().is_some());
     Store::of_etcd(&Etcd::restore(&cluster.root().join("own.db"))).put("open", "1", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_needs_no_tmpdir_and_leaves_no_copy() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    Store::of_rdb(&cluster).put("key", "saved", 0).await;
+    save(&cluster, cluster.node(0).client.base(), "night.db");
+    cluster.shell("gzip night.db").ok();
+
+    for source in ["night.db.gz", "- <night.db.gz"] {
+        wipe(&cluster);
+        cluster.shell(&format!("TMPDIR=/missing {RESTORE} {source}")).ok();
+        assert_eq!(cluster.shell("find cluster -name '.stdin*' -o -name '.tmp*'").ok(), "");
+
+        cluster.node(0).start_ready(WAIT_MAX).await;
+        assert!(cluster.operator().kv("etcd").get("key").await.unwrap().is_some());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

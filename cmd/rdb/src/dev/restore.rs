@@ -19,7 +19,7 @@ pub(super) fn prepare(args: &DevArgs) -> Result<Option<Vec<OsString>>, Failure> 
         )));
     }
     let source = restore::resolve(named, &args.source, settings::s3_options(&args.set)?)?;
-    restore::verify(&source)?;
+    restore::verify(&source, &args.data_dir)?;
     let mut arguments = args.source.access_flags();
     arguments.extend(args.tokens.drop_tokens.then(|| OsString::from("--drop-tokens")));
     arguments.extend(args.bump.bump_revision.map(|bump| format!("--bump-revision={bump}").into()));

@@ -23,9 +23,8 @@ pub(crate) fn check(data: &Path) -> Result<(), String> {
         files.extend([DATA_FILE, LOCK_FILE, wal::JOURNAL_FILE].map(|name| folder.join(name)));
     }
 
-    // A missing directory is created in the nearest one that exists.
-    let nearest = data.ancestors().find(|path| path.exists()).unwrap_or(data);
-    let folders = [nearest.to_owned(), data.join(STATE_FOLDER)].into_iter().chain(environments);
+    let folders =
+        [nearest_folder(data).to_owned(), data.join(STATE_FOLDER)].into_iter().chain(environments);
     let mut paths: Vec<(PathBuf, _)> = Vec::new();
     paths.extend(folders.map(|folder| (folder, AccessFlags::W_OK | AccessFlags::X_OK)));
     paths.extend(files.into_iter().map(|file| (file, AccessFlags::R_OK | AccessFlags::W_OK)));
@@ -40,6 +39,11 @@ pub(crate) fn check(data: &Path) -> Result<(), String> {
         return Err(format!("cannot use {}: {remedy}", path.display()));
     }
     Ok(())
+}
+
+/// Returns the data directory or, if that is missing, the folder in which it would be created.
+pub(crate) fn nearest_folder(data: &Path) -> &Path {
+    data.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."))
 }
 
 fn denied(path: &Path, data: &Path) -> String {

@@ -10,7 +10,7 @@ use archive::{Input, Source};
 use backup::etcd::{Conversion, SnapshotError};
 use backup::{Reader, Summary, Verified};
 
-use super::etcd;
+use super::etcd::{self, Target};
 use crate::exit::Failure;
 use crate::output;
 
@@ -35,14 +35,14 @@ pub(super) enum PartError {
 }
 
 impl Contents {
-    /// Reads and verifies the whole source. An etcd snapshot becomes the collection `store`.
-    pub(super) fn verify(source: Source, store: &str) -> Result<Self, Failure> {
+    /// Reads and verifies the whole source. Only an etcd snapshot depends on `target`.
+    pub(super) fn verify(source: Source, target: Target<'_>) -> Result<Self, Failure> {
         let mut progress = output::progress_lines();
         let report = |rows| progress.count(|| format!("verified {rows} rows"));
         match Verified::read(source.open()?, report) {
             Ok(verified) => Ok(Self::Backup { source, verified }),
             Err(backup::Error::EtcdSnapshot) => {
-                let conversion = Box::new(etcd::verify(&source, store)?);
+                let conversion = Box::new(etcd::verify(&source, target)?);
                 Ok(Self::Snapshot { source, conversion })
             }
             Err(error) => Err(unusable(&source, &error)),

@@ -9,6 +9,7 @@ use cli::backup::SourceArgs;
 use super::Options;
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
+use crate::node::access::nearest_folder;
 use crate::scratch::Scratch;
 
 /// Restores the backup on stdin.
@@ -19,10 +20,14 @@ pub(crate) fn run(config: Config, args: &SourceArgs, options: Options) -> Result
         ));
     }
 
-    let scratch = Scratch::in_temp_dir()?;
+    // This copy has a name, so a kill leaves it behind. That matters least in TMPDIR, and a hidden
+    // entry in the data directory does not stop a start.
+    let hidden = nearest_folder(&config.node.data).join(".stdin");
+    let scratch = Scratch::in_temp_dir().or_else(|_| Scratch::beside(&hidden))?;
+
     let copy = scratch.path.join("stdin");
     let saved = File::create(&copy).and_then(|mut file| io::copy(&mut io::stdin(), &mut file));
-    saved.map_err(Failure::cannot("save the backup in TMPDIR"))?;
+    saved.map_err(Failure::cannot(format!("save the backup in {}", scratch.path.display())))?;
 
     let source = super::resolve(&copy, args, config.s3.clone())?;
     super::run(config, source, options)
