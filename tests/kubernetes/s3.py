@@ -5,6 +5,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from commands import eventually, run
 from pki import Ca
 
 # As in kubernetes.sh.
@@ -24,6 +25,8 @@ class S3Server:
         folder = Path(tempfile.mkdtemp())
         (folder / "data" / BUCKET).mkdir(parents=True)
         (folder / "certs").mkdir()
+        self.ca_file = folder / "ca.crt"
+        self.ca_file.write_text(self.ca.certificate)
         issued = self.ca.issue("/CN=minio", [f"IP:{NODE_IP}"])
         (folder / "certs/public.crt").write_text(issued["tls.crt"])
         (folder / "certs/private.key").write_text(issued["tls.key"])
@@ -42,6 +45,16 @@ class S3Server:
     def __exit__(self, *_):
         self.process.kill()
         self.process.wait()
+
+    def upload(self, file):
+        """Stores a file in the bucket, and returns its URL."""
+        key = f"{BUCKET}/{file.name}"
+        curl = ["curl", "--fail", "--no-progress-meter", "--cacert", self.ca_file]
+        curl += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", ":".join(CREDENTIALS.values())]
+        curl += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file", file]
+        # The server may still be starting.
+        eventually(lambda: run(*curl, f"https://{ADDRESS}/{key}"))
+        return f"s3://{key}"
 
     def grant_access(self, release):
         """Creates the Secrets that a release needs for this server, and returns its values."""

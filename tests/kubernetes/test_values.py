@@ -66,6 +66,8 @@ FEATURES = {
     "backup": {"to": "s3://my-backups/prod", "every": "30m"},
     "restore": {
         "from": "s3://my-archive/prod",
+        "into": "my-target",
+        "skipHashCheck": True,
         "at": "2027-01-05T10:00:00Z",
         "ignoreClusters": ["my-successor"],
         "identitySecret": "my-identity",

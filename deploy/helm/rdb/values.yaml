@@ -86,8 +86,13 @@ backup:
 
 # Applies only while no cluster exists, so it may stay set afterwards.
 restore:
-  # A destination such as s3://BUCKET/PREFIX, one backup in it, or an etcd snapshot.
+  # A destination such as s3://BUCKET/PREFIX, one backup in it, or an etcd snapshot, which may be
+  # compressed with gzip and encrypted with age. A path must be in extraVolumeMounts.
   from: ""
+  # The store that gets an etcd snapshot. Empty means the only one in etcd.stores, or else `etcd`.
+  into: ""
+  # Accepts an etcd snapshot without a checksum, such as the db file of a cleanly stopped member.
+  skipHashCheck: false
   # Use the newest backup at or before this time, such as "2027-01-05T10:00:00Z".
   at: ""
   # The id of the cluster that took the backup, if the destination has several.

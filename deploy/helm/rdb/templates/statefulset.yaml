@@ -38,6 +38,12 @@ spec:
             - restore
             - {{ quote .Values.restore.from }}
             - --if-needed
+            {{- with .Values.restore.into }}
+            - {{ print "--into=" . | quote }}
+            {{- end }}
+            {{- if .Values.restore.skipHashCheck }}
+            - --skip-hash-check
+            {{- end }}
             {{- with .Values.restore.at }}
             - --at={{ . }}
             {{- end }}
