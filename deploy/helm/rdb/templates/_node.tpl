@@ -87,6 +87,14 @@ env:
   {{- else if .Values.zones.enabled }}
   - {name: RDB_NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ quote .Values.zones.fieldPath }}}}}
   {{- end }}
+  {{- $hasTmpdir := false }}
+  {{- range .Values.extraEnv }}
+  {{- $hasTmpdir = or $hasTmpdir (eq .name "TMPDIR") }}
+  {{- end }}
+  {{- if not $hasTmpdir }}
+  {{- /* The root is read-only. `rdbctl import` and `undo` need files, which have no names. */}}
+  - {name: TMPDIR, value: /var/lib/rdb}
+  {{- end }}
   {{- with .Values.extraEnv }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
@@ -113,20 +121,23 @@ volumeMounts:
 {{- $container := include "rdb.nodeContainer" . | fromYaml }}
 {{- $env := $container.env }}
 {{- /* A command of `kubectl exec` gets the container's variables, but not the node's flags. */}}
+{{- $overrides := dict "TMPDIR" "/scratch" }}
 {{- range include "rdb.nodeFlags" . | fromYamlArray }}
 {{- $flag := splitn "=" 2 (trimPrefix "--" .) }}
-{{- $name := print "RDB_" ($flag._0 | replace "-" "_" | upper) }}
+{{- $_ := set $overrides (print "RDB_" ($flag._0 | replace "-" "_" | upper)) $flag._1 }}
+{{- end }}
+{{- range $name, $value := $overrides }}
 {{- range $env }}
 {{- if eq .name $name }}
 {{- $env = without $env . }}
 {{- end }}
 {{- end }}
-{{- $env = append $env (dict "name" $name "value" $flag._1) }}
+{{- $env = append $env (dict "name" $name "value" $value) }}
 {{- end }}
 {{- $own := dict
   "name" "recovery"
   "args" (prepend .Values.recovery.pausedPods "pause")
-  "env" (append $env (dict "name" "TMPDIR" "value" "/scratch"))
+  "env" $env
   "volumeMounts" (append $container.volumeMounts (dict "name" "recovery-scratch" "mountPath" "/scratch")) }}
 {{- list (merge $own $container) | toYaml }}
 {{- end }}
