@@ -10,6 +10,8 @@
 //!
 //! An endless response may be quiet, and keeps an old connection open. Its peer must still read
 //! what it is sent.
+//!
+//! A stopping node waits for its own work, but only briefly for a peer that makes no progress.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +27,10 @@ use crate::options::{CLOSE_GRACE, PING_INTERVAL, Timeouts};
 
 /// Pings keep a working HTTP/2 connection from being silent for this long, in either direction.
 const SILENCE_MAX: Duration = PING_INTERVAL.saturating_add(Duration::from_secs(5));
+
+/// How long a stopping node waits for a peer that neither sends nor reads. It allows for several
+/// retransmissions, and is well below the 10 s after which Docker kills the node.
+const DRAIN_SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// What one connection is doing.
 #[derive(Debug)]
@@ -58,6 +64,10 @@ struct State {
 struct OpenRequest {
     /// When the peer last read a part of the response, if more is ready.
     unread_since: Option<Instant>,
+    /// Since when the handler has waited for the next part of the request's body.
+    starved_since: Option<Instant>,
+    /// Whether the response has begun. A stream may then be at work while its body is quiet.
+    has_response: bool,
     /// The task of an HTTP/2 stream. Aborting it drops the response, and resets the stream.
     task: Option<JoinHandle<()>>,
 }
@@ -188,6 +198,18 @@ impl Activity {
         }
     }
 
+    /// Like [`Self::deadline`], for a connection whose listener began to stop at `since`.
+    pub(crate) fn draining_deadline(&self, since: Instant, now: Instant) -> (Instant, Overdue) {
+        let state = self.state.lock();
+        let (Phase::Head(changed) | Phase::Idle(changed) | Phase::Busy(changed)) = state.phase;
+        let traffic = state.last_received.max(state.last_sent);
+
+        // While the node works on a request, the peer has nothing to do.
+        let waits = state.requests.values().map(|request| request.waiting_since().unwrap_or(now));
+        let silent_since = waits.fold(since.max(changed).max(traffic), Instant::max);
+        (silent_since + DRAIN_SILENCE_MAX, Overdue::Slow)
+    }
+
     /// Resets the streams whose responses have been unread for too long. Returns false if the
     /// connection must be aborted instead: in HTTP/1.1, or if the peer has stopped altogether.
     pub(crate) fn reset_unread(&self, now: Instant, timeouts: &Timeouts) -> bool {
@@ -221,6 +243,13 @@ impl State {
     }
 }
 
+impl OpenRequest {
+    /// Returns since when only the peer can advance the request, if that is so.
+    fn waiting_since(&self) -> Option<Instant> {
+        if self.has_response { self.unread_since } else { self.starved_since }
+    }
+}
+
 impl Busy {
     /// Records that the response is endless.
     pub(crate) fn set_endless(&mut self) {
@@ -236,6 +265,13 @@ impl Busy {
     /// Records that the peer has read all of the response so far. More may follow.
     pub(crate) fn caught_up(&self) {
         self.set_unread_since(None);
+    }
+
+    /// Records since when the handler has waited for the request's body, or that it does not.
+    pub(super) fn set_starved_since(&self, since: Option<Instant>) {
+        if let Some(request) = self.activity.state.lock().requests.get_mut(&self.request) {
+            request.starved_since = since;
+        }
     }
 
     /// Returns a function that resets the request's stream, or cancels `connection` in HTTP/1.1.
@@ -257,6 +293,7 @@ impl Busy {
     fn set_unread_since(&self, since: Option<Instant>) {
         if let Some(request) = self.activity.state.lock().requests.get_mut(&self.request) {
             request.unread_since = since;
+            request.has_response = true;
         }
     }
 }
@@ -356,6 +393,29 @@ mod tests {
         let now = Instant::now();
         let activity = Activity::open(now);
         assert_eq!(activity.deadline(&timeouts), (now + 5 * SECOND, Overdue::Old));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_waits_for_the_node_and_for_progress_but_not_for_a_silent_peer() {
+        let stop = Instant::now();
+        let activity = Activity::open(stop - SECOND);
+        let later = stop + 9 * SECOND;
+        let silent_since = || activity.draining_deadline(stop, later).0 - DRAIN_SILENCE_MAX;
+        assert_eq!(silent_since(), stop);
+
+        let request = activity.begin(stop, true);
+        assert_eq!(silent_since(), later);
+        request.set_starved_since(Some(stop + SECOND));
+        assert_eq!(silent_since(), stop + SECOND);
+        activity.received(stop + 2 * SECOND);
+        assert_eq!(silent_since(), stop + 2 * SECOND);
+
+        request.progressed(stop + 3 * SECOND);
+        assert_eq!(silent_since(), stop + 3 * SECOND);
+        activity.sent(stop + 4 * SECOND);
+        assert_eq!(silent_since(), stop + 4 * SECOND);
+        request.caught_up();
+        assert_eq!(silent_since(), later);
     }
 
     /// Begins a request on a task of its own, whose response is unread from now on.

@@ -50,6 +50,7 @@ use crate::net::slots::{NoSlot, Slot};
 use crate::net::socket::WatchedSocket;
 use crate::net::streams::{SharedStreams, StreamLimits};
 use crate::net::tls::{TRUSTED, Tls};
+use crate::net::upload::Upload;
 use crate::options::{
     ERROR_RESET_STREAMS_MAX, HEADER_BYTES_MAX, PING_INTERVAL, PING_TIMEOUT, RESET_STREAMS_MAX,
     STREAMS_MAX,
@@ -93,8 +94,8 @@ enum Stage {
     Open,
     /// The connection has been closing since this time, because it is idle or old.
     Closing(Instant),
-    /// The listener is stopping, and decides when to abort the connection.
-    Draining,
+    /// The listener has been stopping since this time.
+    Draining(Instant),
 }
 
 impl ListenerContext {
@@ -235,19 +236,17 @@ impl ListenerContext {
 
             let (request, arrival) = linger::watch(request, busy);
             let cut = Arc::clone(&cut);
-            let responding =
-                router.clone().call(request.map(BoxedBody::new)).map_ok(move |mut response| {
-                    arrival.set_connection_header(&mut response);
-                    if sheds && !http2 {
-                        response
-                            .headers_mut()
-                            .insert(CONNECTION, HeaderValue::from_static("close"));
-                    }
-                    let supervision = response.extensions_mut().remove();
-                    let cutoff = supervision.map(|supervision| Cutoff::new(supervision, cut));
-                    response
-                        .map(|body| TrackedBody::new(body, http2 || !is_endless, arrival, cutoff))
-                });
+            let request =
+                request.map(|body| BoxedBody::new(Upload::new(body, Arc::clone(&arrival))));
+            let responding = router.clone().call(request).map_ok(move |mut response| {
+                arrival.set_connection_header(&mut response);
+                if sheds && !http2 {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                let supervision = response.extensions_mut().remove();
+                let cutoff = supervision.map(|supervision| Cutoff::new(supervision, cut));
+                response.map(|body| TrackedBody::new(body, http2 || !is_endless, arrival, cutoff))
+            });
             responding.map_err(io::Error::other).left_future()
         });
 
@@ -266,17 +265,20 @@ impl ListenerContext {
         shed: &Notify,
     ) {
         let timeouts = &self.routes.state.options.timeouts;
+        let counters = &self.routes.state.counters;
         let mut stage = Stage::Open;
         loop {
+            let is_draining = matches!(stage, Stage::Draining(_));
+            let cuts = if is_draining { &counters.cut_drain } else { &counters.cut_slow };
             let deadline = || match stage {
                 Stage::Open => activity.deadline(timeouts),
                 Stage::Closing(since) => activity.closing_deadline(since, timeouts),
-                Stage::Draining => (Instant::now() + timeouts.stall, Overdue::Slow),
+                Stage::Draining(since) => activity.draining_deadline(since, Instant::now()),
             };
             let mut timer = pin!(sleep_until(deadline().0));
             stage = tokio::select! {
                 biased;
-                () = self.drain.cancelled(), if stage == Stage::Open => Stage::Draining,
+                () = self.drain.cancelled(), if !is_draining => Stage::Draining(Instant::now()),
                 // Polled before the timer, because its progress moves the deadline.
                 ended = connection.as_mut() => {
                     if let Err(error) = ended {
@@ -289,7 +291,7 @@ impl ListenerContext {
                     Overdue::Old => Stage::Closing(Instant::now()),
                     Overdue::Sweep if activity.reset_unread(Instant::now(), timeouts) => continue,
                     Overdue::Sweep | Overdue::Slow => {
-                        self.routes.state.counters.cut_slow.add();
+                        cuts.add();
                         return;
                     }
                 },

@@ -101,7 +101,8 @@ impl Server {
 
     /// Serves `listener` until `shutdown`, and then drains it: reports "not ready" for
     /// [`Options::drain_notice`], stops accepting, lets requests finish for at most
-    /// [`Options::drain_time`], and aborts the rest. Dropping the future aborts all connections.
+    /// [`Options::drain_time`], and aborts the rest. A silent peer is cut off sooner. Dropping the
+    /// future aborts all connections.
     pub async fn run(
         &self,
         listener: TcpListener,

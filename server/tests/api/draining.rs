@@ -53,6 +53,52 @@ async fn draining_cuts_a_request_that_exceeds_the_drain_time() {
 }
 
 #[tokio::test]
+async fn paused_clients_are_cut_before_the_drain_time() {
+    simulate_time();
+    let node = start().await;
+    let request = http1(PUT);
+    let mut uploading = node.connect().await;
+    uploading.write_all(&request.as_bytes()[..request.len() - 1]).await.unwrap();
+    // It has sent its preface and settings, and never acknowledges the end of the connection.
+    let mut idle = node.connect().await;
+    idle.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    read_until(&mut idle, "\x04").await;
+    assert_eq!(node.post(PUT).await.status, 200);
+
+    node.shutdown.cancel();
+
+    assert_eq!(node.task.await.unwrap(), Drained { cut: 0, abandoned: 0 });
+    assert_eq!(node.counters.cut_drain.get(), 2);
+}
+
+#[tokio::test]
+async fn a_slow_upload_and_a_slow_write_outlast_the_wait_for_a_paused_client() {
+    simulate_time();
+    let node = start().await;
+    node.fake.plan([Fault::Slow(Duration::from_secs(4))]);
+    let request = http1(PUT);
+    let (start, rest) = request.as_bytes().split_at(request.len() - 4);
+    let mut uploading = node.connect().await;
+    uploading.write_all(start).await.unwrap();
+    let mut writing = node.connect().await;
+    writing.write_all(request.as_bytes()).await.unwrap();
+    while node.fake.calls() == 0 {
+        sleep(Duration::from_millis(5)).await;
+    }
+
+    node.shutdown.cancel();
+    for byte in rest {
+        sleep(Duration::from_secs(1)).await;
+        uploading.write_all(&[*byte]).await.unwrap();
+    }
+
+    for mut socket in [uploading, writing] {
+        let response = read_to_close(&mut socket).await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
+    }
+}
+
+#[tokio::test]
 async fn readiness_fails_before_the_listener_closes() {
     let notice = Duration::from_secs(10);
     let node = start_with(|options| options.drain_notice = notice).await;
