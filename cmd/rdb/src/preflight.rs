@@ -10,6 +10,7 @@ use std::path::Path;
 
 use disk::DirectoryLock;
 use nix::unistd::{AccessFlags, Gid, Uid, User, access};
+use raft::identity::Identity;
 
 use crate::config::setting::{self, Setting};
 use crate::config::{self, Config};
@@ -32,7 +33,7 @@ pub(crate) fn run(config: &Config, user: Option<&str>) -> Result<Exit, Failure> 
     let lockout = node::lockout::check(config).err();
 
     let switched_to = switch_user(config, user)?;
-    of_machine.extend(node::access::check(&config.node.data).err());
+    of_machine.extend(check_data(config).err());
     // Without its data directory, the node may be meant for another machine. Another user's
     // directory shows that the caller's own access does not matter.
     let is_as_node = owner.is_ok_and(|owner| {
@@ -72,6 +73,16 @@ pub(crate) fn run(config: &Config, user: Option<&str>) -> Result<Exit, Failure> 
         output::progress(format_args!("hint: if the node does not run as {user}, pass --user"));
     }
     Ok(Exit::Usage)
+}
+
+/// Fails if this user cannot use the data directory, or if it is not this node's.
+fn check_data(config: &Config) -> Result<(), String> {
+    let data = &config.node.data;
+    node::access::check(data)?;
+    if !data.exists() {
+        return Ok(());
+    }
+    Identity::check(data, &config.node.name).map_err(|error| error.to_string())
 }
 
 /// Continues as the node's user, and returns its name unless that is the caller. By default, it is

@@ -5,6 +5,9 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use api::Incarnation;
+use raft::identity::Identity;
+
 fn rdb(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rdb"));
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("RDB_")) {
@@ -102,6 +105,31 @@ fn a_wrong_configuration_is_a_usage_error_with_all_its_problems() {
     }
     assert!(stderr(&["config", "check"]).contains("node.name is not set"));
     assert!(stderr(&["config", "check", "--config", "/no/such"]).contains("cannot read /no/such"));
+}
+
+#[test]
+fn the_check_rejects_a_data_directory_that_is_not_the_nodes() {
+    let folder = tempfile::tempdir().unwrap();
+    let setup = "$RDB dev certs db1 db2 --data-dir dev; cp dev/certs/* .; mkdir data";
+    assert!(shell(folder.path(), setup).status.success());
+    let problems = |name: &str| {
+        let line = format!(
+            "$RDB config check --node-name {name} --node-data-dir data --https-plain \
+             --https-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --peer-seeds {name}=127.0.0.1:1 \
+             --peer-ca ca.crt --peer-cert {name}.crt --peer-key {name}.key"
+        );
+        let output = shell(folder.path(), &line);
+        (!output.status.success()).then(|| String::from_utf8(output.stderr).unwrap())
+    };
+    assert_eq!(problems("db1"), None);
+
+    let data = folder.path().join("data");
+    Identity::load_or_create(&data, "db1", || Incarnation([1; 16])).unwrap();
+    assert_eq!(problems("db1"), None);
+    assert!(problems("db2").unwrap().contains("belongs to node db1"));
+
+    fs::rename(data.join("identity"), data.join("notes")).unwrap();
+    assert!(problems("db1").unwrap().contains("has files but no identity"));
 }
 
 #[test]

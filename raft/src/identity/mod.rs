@@ -155,6 +155,13 @@ impl Identity {
         Ok(Some(identity))
     }
 
+    /// Fails if a start of the node `name` would reject the directory. It changes nothing.
+    pub fn check(data: &Path, name: &str) -> Result<(), IdentityError> {
+        // A rejoin deletes the log before it replaces the identity.
+        let load = if data.join(rejoin::FILE).exists() { Self::read } else { Self::load };
+        load(data, name).map(drop)
+    }
+
     /// Like [`Self::load`], but does not require the log.
     fn read(data: &Path, name: &str) -> Result<Option<Self>, IdentityError> {
         let path = data.join(FILE);
