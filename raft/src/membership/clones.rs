@@ -151,10 +151,10 @@ impl Node {
         let HelloResponse { name, newest, contested, .. } =
             responses().filter(counts).max_by_key(|hello| (hello.contested, hello.newest))?;
 
-        let own = self.registry.generation().number;
+        // This start has raised the own generation, which may therefore equal the newer copy's.
         let found = format!(
-            "this data directory is an old copy: it is generation {own}, and {name} has seen \
-             another copy of it with generation {newest}"
+            "this data directory is an old copy: {name} has seen a newer copy of it with \
+             generation {newest}"
         );
         Some(if *contested {
             Rejection::Clone(format!("{found}, which is running. {KEEP_THE_ORIGINAL}"))

@@ -38,7 +38,7 @@ async fn old_copy_of_a_directory_is_rejected_and_the_newest_is_accepted() {
     copy_directory(&old, &node.data).unwrap();
     let ended = node.run_to_end(&[], EXIT_MAX).await;
     assert_eq!(ended.code, REFUSED, "{}", ended.output);
-    for words in ["old copy", "with generation 2", "Do not delete"] {
+    for words in ["old copy", "a newer copy of it with generation 2", "Do not delete"] {
         assert!(ended.output.contains(words), "{words:?} is not in {}", ended.output);
     }
 
