@@ -88,7 +88,8 @@ fn no_header(sample: &[u8], options: &CsvOptions) -> String {
     let advice = if text.contains('\0') {
         "if it is UTF-16, add --charset utf-16le"
     } else {
-        "choose the columns with --key-column and --value-column"
+        "if it is a table, choose the columns with --key-column and --value-column; \
+         convert other formats, such as .env, properties or YAML, to a JSON object"
     };
     let first = quoted(text.lines().next().unwrap_or_default());
     format!("found neither JSON nor a CSV header with {columns} (line 1 is {first}); {advice}")

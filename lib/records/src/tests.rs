@@ -420,3 +420,10 @@ fn a_table_that_was_saved_by_columns_is_no_row() {
         assert_eq!(fails(file, "", "the key is an object or a list"), 0);
     }
 }
+
+#[test]
+fn a_file_of_settings_is_rejected_with_advice_that_applies() {
+    for file in ["HOST=db\nPORTS=1,2\n", "db.host = a\n", "db:\n  host: a\n"] {
+        assert_eq!(fails(file, "", "properties or YAML, to a JSON object"), 0);
+    }
+}
