@@ -8,6 +8,7 @@
 //! validates each row. Memory use does not depend on the size of the input.
 
 mod json;
+mod keys_only;
 mod options;
 mod sample;
 mod table;
@@ -24,6 +25,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::ValueEnum;
 
+use keys_only::KeysOnlyCheck;
 pub use options::{CsvOptions, InputFormat, Options};
 pub use sample::GZIP;
 use sample::Sample;
@@ -101,6 +103,7 @@ pub enum Format {
 pub struct Sink<'s> {
     options: &'s Options,
     take: &'s mut dyn FnMut(Record) -> Result<(), String>,
+    keys_only: KeysOnlyCheck,
     /// The format of the input, once it is known.
     pub format: Option<InputFormat>,
     /// What the user should know about the input, such as fields that were left out.
@@ -115,7 +118,8 @@ impl<'s> Sink<'s> {
         options: &'s Options,
         take: &'s mut dyn FnMut(Record) -> Result<(), String>,
     ) -> Self {
-        Self { options, take, format: None, notes: Vec::new(), etcd_revision: None }
+        let keys_only = KeysOnlyCheck::default();
+        Self { options, take, keys_only, format: None, notes: Vec::new(), etcd_revision: None }
     }
 
     /// Reads the whole input. An error names the line and the cause.
@@ -145,7 +149,8 @@ impl<'s> Sink<'s> {
         if self.options.csv != CsvOptions::default() {
             return Err("the flags for columns and quotes only apply to CSV".to_owned());
         }
-        json::read(sample.into_reader(), format, self)
+        json::read(sample.into_reader(), format, self)?;
+        self.keys_only.finish()
     }
 
     /// Validates a row and passes it on. `named` is its collection in the input, or empty.
@@ -189,7 +194,7 @@ impl<'s> Sink<'s> {
         }
 
         let collection = collection.to_owned();
-        (self.take)(Record {
+        self.pass_on(Record {
             collection,
             key,
             value,
@@ -199,6 +204,14 @@ impl<'s> Sink<'s> {
             revisions,
             is_ordered,
         })
+    }
+
+    fn pass_on(&mut self, record: Record) -> Result<(), String> {
+        let may_lack_values = self.format == Some(InputFormat::Etcd);
+        if !may_lack_values || self.options.allow_empty_values {
+            return (self.take)(record);
+        }
+        self.keys_only.admit(record)?.try_for_each(&mut *self.take)
     }
 
     /// Notes a field or column that is not imported. Fails if it seems to hold TTLs or leases.

@@ -28,6 +28,9 @@ pub struct Options {
     /// Store the rows without their TTLs.
     #[arg(long)]
     pub drop_ttls: bool,
+    /// Accept an etcd dump in which no row has a value, like one that lists only keys.
+    #[arg(long)]
+    pub allow_empty_values: bool,
     /// The flags that only apply to CSV.
     #[command(flatten)]
     pub csv: CsvOptions,

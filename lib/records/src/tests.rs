@@ -427,3 +427,15 @@ fn a_file_of_settings_is_rejected_with_advice_that_applies() {
         assert_eq!(fails(file, "", "properties or YAML, to a JSON object"), 0);
     }
 }
+
+#[test]
+fn a_dump_of_only_keys_fails_before_any_row() {
+    let dump = |keys: usize, last: &str| {
+        let keys = r#"{"key":"YQ=="},"#.repeat(keys);
+        format!(r#"{{"header":{{"revision":3}},"kvs":[{keys}{{"key":"Yg=="{last}}}]}}"#)
+    };
+    assert_eq!(fails(dump(1, ""), "", "no row has a value"), 0);
+    assert_eq!(fails(dump(20_000, ""), "", "none of the first 10000 rows has a value"), 0);
+    assert_eq!(rows(dump(1, ""), "--allow-empty-values"), ["a=", "b="]);
+    assert_eq!(rows(dump(1, r#","value":"MQ==""#), ""), ["a=", "b=1"]);
+}

@@ -151,8 +151,12 @@ impl Source {
         }
 
         // The bulk load keeps the leases, and checks the order of the keys.
-        self.options =
-            Options { format: Some(InputFormat::Etcd), keep_leased: true, ..Options::default() };
+        self.options = Options {
+            format: Some(InputFormat::Etcd),
+            keep_leased: true,
+            allow_empty_values: self.options.allow_empty_values,
+            ..Options::default()
+        };
         self.allows_repeated_keys = true;
         Ok(self)
     }
