@@ -16,10 +16,10 @@ use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
+use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object, Scan};
 use crate::{ExportRow, ORDERED, Properties, Sink, at_line, decode, quoted, quoted_key};
 pub(crate) use detect::{detect, starts, starts_after_comment};
-use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, ROW, Shape};
+use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, PAGE, ROW, Shape, is_empty_list};
 use meter::Meter;
 
 /// What the lines of an export begin with.
@@ -46,6 +46,8 @@ struct JsonReader<'r, 's> {
     meter: &'r Meter,
     /// Why a row was rejected. serde would add the position of the row's end to the message.
     failure: Option<String>,
+    /// Whether the latest page of a scan has a cursor, so that another must follow.
+    expects_page: bool,
 }
 
 /// Visits an object, or a list of objects.
@@ -59,8 +61,8 @@ struct Value<'v, 'r, 's> {
 enum Place {
     Top,
     List,
-    /// In the field `kvs` of an etcd response.
-    Kvs,
+    /// In the field `kvs` of an etcd response, or `rows` of a scan's page.
+    Rows,
 }
 
 pub(crate) fn write(
@@ -84,11 +86,16 @@ pub(crate) fn read(
 ) -> Result<(), String> {
     let meter = Meter::new();
     let mut json = serde_json::Deserializer::from_reader(meter.watch(from));
-    let mut reader = JsonReader { sink, format, meter: &meter, failure: None };
+    let mut reader = JsonReader { sink, format, meter: &meter, failure: None, expects_page: false };
 
     let mut is_first = true;
     let error = loop {
         match json.end() {
+            Ok(()) if reader.expects_page => {
+                let cause = "the scan is incomplete, because its last page has a cursor; \
+                             take it without a limit, or append the other pages";
+                return Err(at_line(meter.line(), cause));
+            }
             Ok(()) => return Ok(()),
             Err(error) if error.is_io() => break error,
             Err(_) if format == Object && !is_first && reader.is_detected() => {
@@ -150,7 +157,7 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         let Self { reader, place } = self;
-        let place = if place == Place::Kvs { place } else { Place::List };
+        let place = if place == Place::Rows { place } else { Place::List };
         while list.next_element_seed(Value { reader, place })?.is_some() {}
         Ok(())
     }
@@ -167,8 +174,8 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
                     .member(line, name, value.get())
                     .map_err(|cause| reader.fail(line, &cause))?;
                 reader.meter.start_row();
-            } else if reader.format == Etcd && name == "kvs" {
-                object.next_value_seed(Value { reader, place: Place::Kvs })?;
+            } else if reader.has_rows_in(&name, place) {
+                object.next_value_seed(Value { reader, place: Place::Rows })?;
                 fields.add(&name, Box::default());
             } else {
                 let value = object.next_value::<Box<RawValue>>()?;
@@ -180,6 +187,9 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
         }
         match reader.format {
             Object => Ok(()),
+            Scan if place != Place::Rows => {
+                reader.page(&fields).map_err(|cause| reader.fail(line, &cause))
+            }
             _ => reader.object(line, &fields, place).map_err(|cause| reader.fail(line, &cause)),
         }
     }
@@ -192,6 +202,30 @@ impl JsonReader<'_, '_> {
 
     fn fail<E: Error>(&mut self, line: u64, cause: &str) -> E {
         E::custom(self.failure.insert(at_line(line, cause)))
+    }
+
+    /// Whether the field `name` of an object at `place` is the list of rows.
+    fn has_rows_in(&self, name: &str, place: Place) -> bool {
+        match self.format {
+            Etcd => name == "kvs",
+            Scan => place != Place::Rows && name.eq_ignore_ascii_case("rows"),
+            _ => false,
+        }
+    }
+
+    /// Checks a page of a scan, whose rows have been passed on.
+    fn page(&mut self, fields: &Fields) -> Result<(), String> {
+        if !fields.is_page() {
+            return Err("the object is not a page of a scan".to_owned());
+        }
+        if fields.json("prefixes").is_some_and(|json| !is_empty_list(json)) {
+            return Err(
+                "the scan has prefixes in place of rows; take it without a delimiter".into()
+            );
+        }
+
+        self.expects_page = fields.text("cursor")?.is_some();
+        Ok(())
     }
 
     /// Passes on a member of a plain object.
@@ -286,7 +320,7 @@ impl JsonReader<'_, '_> {
             (Jsonl, Shape::Etcd, _) => Err(ambiguous([Jsonl, Etcd])),
             (Jsonl, Shape::Consul, Place::List) => Err(ambiguous([Jsonl, Consul])),
             (Jsonl, ..)
-            | (Etcd, _, Place::Kvs)
+            | (Etcd | Scan, _, Place::Rows)
             | (Consul, Shape::Consul | Shape::LikeConsul | Shape::MaybeConsul, Place::List) => {
                 Ok(())
             }
@@ -307,6 +341,7 @@ impl JsonReader<'_, '_> {
                 self.sink.note("Consul's flags are left out");
             }
             (Etcd, name) if ETCD_RESPONSE.contains(&name) || ETCD_ROW.contains(&name) => {}
+            (Scan, name) if PAGE.contains(&name) => {}
             (Consul, name) if name == "flags" || CONSUL_API.contains(&name) => {}
             _ => self.sink.leave_out("field", name)?,
         }

@@ -207,7 +207,7 @@ impl<'s> Sink<'s> {
     }
 
     fn pass_on(&mut self, record: Record) -> Result<(), String> {
-        let may_lack_values = self.format == Some(InputFormat::Etcd);
+        let may_lack_values = matches!(self.format, Some(InputFormat::Etcd | InputFormat::Scan));
         if !may_lack_values || self.options.allow_empty_values {
             return (self.take)(record);
         }

@@ -28,7 +28,7 @@ pub struct Options {
     /// Store the rows without their TTLs.
     #[arg(long)]
     pub drop_ttls: bool,
-    /// Accept an etcd dump in which no row has a value, like one that lists only keys.
+    /// Accept an etcd dump or a scan in which no row has a value, like one that lists only keys.
     #[arg(long)]
     pub allow_empty_values: bool,
     /// The flags that only apply to CSV.
@@ -69,6 +69,8 @@ pub enum InputFormat {
     Etcd,
     /// The output of `consul kv export`.
     Consul,
+    /// The output of `rdbctl scan -o json`, or pages of a list of the REST API.
+    Scan,
 }
 
 impl InputFormat {
@@ -85,6 +87,7 @@ impl InputFormat {
             Self::Csv => "CSV",
             Self::Etcd => "an etcd dump",
             Self::Consul => "a Consul dump",
+            Self::Scan => "a scan",
         }
     }
 
@@ -92,7 +95,7 @@ impl InputFormat {
         match self {
             Self::Etcd => Some("etcd"),
             Self::Consul => Some("consul"),
-            Self::Jsonl | Self::Object | Self::Csv => None,
+            Self::Jsonl | Self::Object | Self::Csv | Self::Scan => None,
         }
     }
 }

@@ -439,3 +439,23 @@ fn a_dump_of_only_keys_fails_before_any_row() {
     assert_eq!(rows(dump(1, ""), "--allow-empty-values"), ["a=", "b="]);
     assert_eq!(rows(dump(1, r#","value":"MQ==""#), ""), ["a=", "b=1"]);
 }
+
+#[test]
+fn a_scan_is_read_if_it_is_complete() {
+    let first = r#"{"rows":[{"key":"a","value":"1","version":4}],"cursor":"x","revision":5}"#;
+    let last = r#"{"cursor":null,"rows":[{"key":"Yg==","value":"Mg==","encoding":"base64"}]}"#;
+    assert_eq!(rows(last, ""), ["b=2"]);
+    assert_eq!(rows(format!("{first}\n{last}"), ""), ["a=1", "b=2"]);
+    assert!(rows(r#"{"rows":[],"revision":5}"#, "").is_empty());
+    assert_eq!(rows(r#"{"rows":5,"cursor":"x"}"#, ""), ["rows=5", "cursor=x"]);
+
+    fails(first, "", "the scan is incomplete");
+    fails(r#"{"rows":[],"prefixes":[{"prefix":"a/"}]}"#, "", "without a delimiter");
+    fails(format!(r#"{last} {{"key":"c","value":"3"}}"#), "", "not a page");
+    assert_eq!(fails(r#"{"rows":[{"key":"a","value":""}]}"#, "", "no row has a value"), 0);
+}
+
+#[test]
+fn rows_inside_an_unknown_object_must_be_extracted() {
+    assert_eq!(fails(r#"{"items":[{"key":"a","value":"1"}]}"#, "", "extract that list"), 0);
+}

@@ -9,14 +9,17 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::fields::{ETCD_RESPONSE, Fields, ROW, Shape};
+use super::fields::{ETCD_RESPONSE, Fields, ROW, Shape, is_empty_list};
 use super::{ambiguous, syntax_error};
-use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object};
+use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object, Scan};
 use crate::at_line;
 use crate::sample::Sample;
 
 /// A single object with `key`, `value` and more other fields than this is unlikely to be one row.
 const EXTRA_FIELDS_MAX: usize = 16;
+
+const WRAPPED: &str = "the rows are in a list inside an object: extract that list, as with \
+                       `jq .NAME`, or store the object's members with --format object";
 
 /// What was seen of the first value. It stays valid when the sample ends inside that value.
 #[derive(Default)]
@@ -62,9 +65,11 @@ pub(crate) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat, String> {
         }
 
         return match parsed {
+            _ if outline.is_scan() => Ok(Scan),
             _ if is_list => outline.list_format().map_err(choose),
             _ if has_more => Ok(Jsonl),
             Err(error) if sample.is_complete() => Err(syntax_error(&error)),
+            _ if outline.is_wrapper() => Err(at_line(line, WRAPPED)),
             _ => {
                 let spans_lines = sample.bytes().trim_ascii().contains(&b'\n');
                 let format = outline.object_format(spans_lines).map_err(choose);
@@ -84,6 +89,17 @@ impl Outline {
             && (has_header || json("kvs").contains("\"mod_revision\""))
     }
 
+    fn is_scan(&self) -> bool {
+        // The text is empty if the sample ends inside the list.
+        let is_rows = |json: &str| json.is_empty() || is_empty_list(json) || is_list_of_rows(json);
+        self.fields.is_page() && self.fields.json("rows").is_some_and(is_rows)
+    }
+
+    /// Whether the value is no row itself, but has a list of rows in a format that is not known.
+    fn is_wrapper(&self) -> bool {
+        self.wraps_rows && !["key", "value", "kvs"].iter().any(|name| self.fields.has(name))
+    }
+
     /// The format of an input that is a list. The error has the two formats that are plausible.
     fn list_format(&self) -> Result<InputFormat, [InputFormat; 2]> {
         let has = |shape| self.shapes.contains(&shape);
@@ -101,7 +117,7 @@ impl Outline {
         match (self.fields.has("key"), self.fields.has("value")) {
             (true, true) if extra == 0 || extra <= EXTRA_FIELDS_MAX && !spans_lines => Ok(Jsonl),
             (false, false) if self.fields.has("kvs") => Err([Etcd, Object]),
-            (false, false) if !self.wraps_rows => Ok(Object),
+            (false, false) => Ok(Object),
             _ => Err([Jsonl, Object]),
         }
     }

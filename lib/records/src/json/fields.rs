@@ -22,6 +22,9 @@ pub(super) const ETCD_RESPONSE: [&str; 4] = ["header", "kvs", "count", "more"];
 /// The fields of etcd's rows other than key and value.
 pub(super) const ETCD_ROW: [&str; 4] = ["create_revision", "mod_revision", "version", "lease"];
 
+/// The fields of a page of a scan.
+pub(super) const PAGE: [&str; 4] = ["rows", "prefixes", "cursor", "revision"];
+
 /// What an object in a list or on a line looks like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
@@ -59,10 +62,15 @@ pub(super) fn text(json: &str) -> Result<Option<Cow<'_, str>>, String> {
     }
 }
 
+/// Whether a JSON value is a list without elements.
+pub(super) fn is_empty_list(json: &str) -> bool {
+    json.strip_prefix('[').is_some_and(|rest| rest.trim_start() == "]")
+}
+
 impl Fields {
     pub(super) fn add(&mut self, name: &str, json: Box<str>) {
         self.count += 1;
-        let mut known = [CONSUL_API, ETCD_RESPONSE, ETCD_ROW]
+        let mut known = [CONSUL_API, ETCD_RESPONSE, ETCD_ROW, PAGE]
             .into_iter()
             .flatten()
             .chain(ROW)
@@ -100,6 +108,11 @@ impl Fields {
     /// The number of fields that have none of these names.
     pub(super) fn count_except(&self, names: &[&str]) -> usize {
         self.count - self.known.iter().filter(|(name, _)| names.contains(name)).count()
+    }
+
+    /// Whether the object has the fields of a scan's page, and no others.
+    pub(super) fn is_page(&self) -> bool {
+        self.has("rows") && self.count_except(&PAGE) == 0
     }
 
     /// The revision in the header of an etcd response.
