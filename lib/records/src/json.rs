@@ -318,7 +318,9 @@ impl JsonReader<'_, '_> {
     fn confirm_format(&self, shape: Shape, place: Place) -> Result<(), String> {
         match (self.format, shape, place) {
             (Jsonl, Shape::Etcd, _) => Err(ambiguous([Jsonl, Etcd])),
-            (Jsonl, Shape::Consul, Place::List) => Err(ambiguous([Jsonl, Consul])),
+            (Jsonl, Shape::Consul, _) | (Jsonl, Shape::LikeConsul, Place::Top) => {
+                Err(ambiguous([Jsonl, Consul]))
+            }
             (Jsonl, ..)
             | (Etcd | Scan, _, Place::Rows)
             | (Consul, Shape::Consul | Shape::LikeConsul | Shape::MaybeConsul, Place::List) => {

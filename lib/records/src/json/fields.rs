@@ -133,13 +133,17 @@ impl Fields {
     }
 
     pub(super) fn shape(&self) -> Shape {
-        if self.has("mod_revision") && !self.has("encoding") && self.base64("key").is_some() {
+        let has_revision = self.has("mod_revision") || self.has("create_revision");
+        if has_revision && !self.has("encoding") && self.base64("key").is_some() {
             return Shape::Etcd;
         }
 
         let is_number = |text: &str| text.parse::<u64>().is_ok();
         let has_flags = self.json("flags").is_some_and(|flags| is_number(flags.trim_matches('"')));
-        if !has_flags || self.count_except(&[&CONSUL_EXPORT[..], &CONSUL_API].concat()) > 0 {
+        let has_index = self.has("modifyindex") || self.has("createindex");
+        if !(has_flags || has_index)
+            || self.count_except(&[&CONSUL_EXPORT[..], &CONSUL_API].concat()) > 0
+        {
             return Shape::Row;
         }
         let Some(value) = self.base64("value") else { return Shape::Row };
