@@ -3,8 +3,8 @@
 //! One task per node rereads everything in a loop: the log, then each group's state and snapshots.
 //! The steps of a pass ([`wal::scrub`], [`state::scrub`]) are spread evenly over a part of the
 //! scrub window. Only the first pass after a kill runs at full speed, because damage may have
-//! caused the crash. Damage is a storage fault, which [`faults`](super::faults) handles. A step that
-//! cannot reach the disk is repeated.
+//! caused the crash. Damage is a storage fault, which [`faults`](super::faults) handles. A step
+//! that cannot reach the disk is repeated.
 //!
 //! A pass reads the device, because the page cache would hide its damage until the next reboot.
 //!

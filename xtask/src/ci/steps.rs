@@ -240,12 +240,12 @@ pub(super) const STEPS: &[Step] = &[
         .in_turn(11)
         .own_files(&["examples/", "bench/workloads/", "docs/reference/grpc-api.md"])
         .affected_by(PRODUCT),
-    Step::new(Clusters, "helm", "cargo xtask helm test_install test_values test_rollback")
+    Step::new(Clusters, "helm", HELM_TESTS)
         .about("the Helm chart on a real Kubernetes")
         .tools(&[Toolset::Helm])
         .needing(KUBERNETES_NODE)
         .timeout_minutes(60)
-        .minutes(3)
+        .minutes(4)
         .in_turn(7)
         .own_files(&["deploy/helm/", "tests/kubernetes/", UPGRADE_PAGE, ".ci/old-release"])
         .affected_by(PRODUCT),
@@ -334,6 +334,8 @@ pub(super) const STEPS: &[Step] = &[
         .needing(ENGINE)
         .for_release(),
 ];
+
+const HELM_TESTS: &str = "cargo xtask helm test_install test_values test_rollback test_snapshots";
 
 const SHELLCHECK: &str = "shellcheck .ci/build-book .ci/build-programs .ci/build-release \
     .ci/check-dist .ci/check-sharing .ci/lint .ci/old-release .ci/run deploy/progress.sh \

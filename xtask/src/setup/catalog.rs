@@ -15,7 +15,7 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
         .checked_by(&["test -x /bin/busybox && ! ldd /bin/busybox"]),
     Tool::new("catatonit", Apt, &["catatonit"], &[Helm]),
     Tool::new("chromium-driver", Apt, &["chromedriver"], &[Console]),
-    Tool::new("curl", Apt, &["curl"], &[Cluster, Containers, Package, Examples]),
+    Tool::new("curl", Apt, &["curl"], &[Cluster, Containers, Package, Examples, Helm]),
     Tool::new("dpkg", Apt, &["dpkg-deb"], &[Package]),
     Tool::new("git", Apt, &["git"], &[Cluster]),
     Tool::new("golang-go", Apt, &["go", "gofmt"], &[Examples, Training]),
@@ -55,9 +55,14 @@ pub(super) const FOR_EVERYONE: &[Tool] = &[
     Tool::new("procps", Unpacked, &["pgrep", "sysctl"], &[Helm]),
     Tool::new("prometheus", Unpacked, &["prometheus", "promtool"], &[Cluster, Containers, Helm]),
     // Earlier versions, as in Debian 12 and 13, lose watch events and cannot serve as a reference.
-    Tool::new("etcd", NewerDebian(ETCD), &["etcd", "etcdctl", "etcdutl"], &[Cluster, Containers])
-        .checked_by(&["etcd --version", "etcdctl version", "etcdutl version"])
-        .at_least("3.5.22"),
+    Tool::new(
+        "etcd",
+        NewerDebian(ETCD),
+        &["etcd", "etcdctl", "etcdutl"],
+        &[Cluster, Containers, Helm],
+    )
+    .checked_by(&["etcd --version", "etcdctl version", "etcdutl version"])
+    .at_least("3.5.22"),
     Tool::new("actionlint", Conda(&["actionlint=1.7.12"]), &["actionlint"], &[Actionlint])
         .checked_by(&["actionlint --version | grep -F 1.7.12"]),
     Tool::new("console", Conda(LINTERS), &["biome", "ruff", "tsc"], &[ConsoleLint]).checked_by(&[
