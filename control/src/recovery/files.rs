@@ -20,6 +20,10 @@ pub(super) fn copy_files(from: &Path, to: &Path, output: &dyn RecoveryLog) -> Re
     fs::create_dir_all(to).or_fault("create directory", to)?;
     for entry in fs::read_dir(from).or_fault("list directory", from)? {
         let entry = entry.or_fault("list directory", from)?;
+        if disk::file::is_of_volume(&entry.file_name()) {
+            continue;
+        }
+
         let path = entry.path();
         let copy = to.join(entry.file_name());
         if path.is_dir() {
@@ -61,6 +65,26 @@ fn copy_blocks(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    struct Quiet;
+
+    impl RecoveryLog for Quiet {
+        fn progress(&self, _: std::fmt::Arguments<'_>) {}
+        fn warning(&self, _: std::fmt::Arguments<'_>) {}
+    }
+
+    #[test]
+    fn the_snapshots_of_a_volume_are_not_copied() {
+        let from = tempfile::tempdir().unwrap();
+        let to = tempfile::tempdir().unwrap();
+        fs::create_dir_all(from.path().join(".snapshot/hourly")).unwrap();
+        fs::write(from.path().join("journal"), "").unwrap();
+
+        copy_files(from.path(), to.path(), &Quiet).unwrap();
+
+        let copied = fs::read_dir(to.path()).unwrap().map(|entry| entry.unwrap().file_name());
+        assert_eq!(Vec::from_iter(copied), ["journal"]);
+    }
 
     /// Reads a file of ones, whose second block fails with this kind of error.
     fn failing(kind: io::ErrorKind) -> impl Fn(&mut [u8], u64) -> io::Result<()> {

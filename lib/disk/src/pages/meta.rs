@@ -148,7 +148,6 @@ impl Meta {
 
     /// Writes the last page and the transaction id to this meta page, and syncs them. Both lie in
     /// one sector.
-    #[expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
     pub(super) fn write_position(&self, file: &File) -> io::Result<()> {
         let fields = [self.last_page, self.transaction].map(u64::to_ne_bytes);
         let page_start = self.transaction % 2 * self.page_bytes as u64;
