@@ -36,10 +36,11 @@ struct Known {
 
 impl Host {
     /// Creates a host from `host:port`, which the system's resolver looks up when it is needed.
+    /// Without a port, its addresses have port 0.
     pub fn new(name: &str) -> Self {
         let Ok(address) = name.parse::<SocketAddr>() else {
-            let owned = name.to_owned();
-            return Self::with_resolver(name, move || Ok(owned.to_socket_addrs()?.collect()));
+            let query = if name.contains(':') { name.to_owned() } else { format!("{name}:0") };
+            return Self::with_resolver(name, move || Ok(query.to_socket_addrs()?.collect()));
         };
 
         let known = Known { addresses: [address].into(), ..Known::default() };
@@ -56,8 +57,14 @@ impl Host {
     }
 
     /// Returns the last addresses, in the order in which to try them.
-    pub fn known(&self) -> Arc<[SocketAddr]> {
+    pub(crate) fn known(&self) -> Arc<[SocketAddr]> {
         Arc::clone(&self.known.borrow().addresses)
+    }
+
+    /// Returns the address at which a connection starts at once, unless it may wait for a lookup.
+    pub fn first_to_dial(&self) -> Option<SocketAddr> {
+        let known = self.known.borrow();
+        if known.running_since.is_some() { None } else { known.addresses.first().copied() }
     }
 
     /// Returns the addresses. If they are older than `age_max`, it waits briefly for fresh ones.

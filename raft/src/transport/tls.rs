@@ -153,13 +153,13 @@ impl TlsTransport {
         }
     }
 
-    /// Tries the listed port at each known IP that the listed host does not resolve to.
+    /// Tries the listed port at each known IP, unless the listed dial has begun with it.
     async fn dial_known(&self, dial: &Dial<'_>) -> Option<BoxStream> {
         let (_, port) = dial.address.rsplit_once(':')?;
         let port = port.parse().ok()?;
         for ip in self.known_ips.candidates(dial.name) {
             let socket = SocketAddr::new(ip, port);
-            if dial.host.known().contains(&socket) {
+            if dial.host.first_to_dial() == Some(socket) {
                 continue;
             }
 

@@ -15,8 +15,8 @@ pub(super) struct Resolver(Hosts);
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
-        // reqwest replaces port 0 by that of the URL.
-        let host = self.0.get(&format!("{}:0", name.as_str()));
+        // reqwest adds the port of the URL.
+        let host = self.0.get(name.as_str());
         Box::pin(async move {
             let addresses = host.addresses(AGE_MAX, LOOKUP_TIMEOUT).await?.to_vec();
             Ok(Box::new(addresses.into_iter()) as Addrs)

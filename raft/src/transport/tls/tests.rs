@@ -192,6 +192,29 @@ async fn a_dial_that_hangs_at_a_stale_address_uses_an_ip_that_is_learned_meanwhi
 }
 
 #[tokio::test]
+async fn a_known_ip_does_not_wait_for_a_slow_lookup_of_the_same_address() {
+    let fixture = Fixture::new();
+    let n0 = fixture.not_sharing("n0").await;
+    let n1 = fixture.not_sharing("n1").await;
+    let socket = n1.listener.local_addr().unwrap();
+    n0.known_ips.record_seen("n1", socket.ip());
+
+    // Only the first lookup ends.
+    let (answers, receiver) = std::sync::mpsc::sync_channel(1);
+    let receiver = Mutex::new(receiver);
+    let host =
+        Host::with_resolver("n1.test", move || receiver.lock().recv().map_err(io::Error::other));
+    answers.send(vec![socket]).unwrap();
+    host.addresses(Duration::ZERO, 100 * CONNECT_TIMEOUT).await.unwrap();
+    host.refresh(Duration::ZERO);
+
+    let dial =
+        Dial { name: "n1", address: &format!("n1.test:{}", socket.port()), host: host.into() };
+    tokio::spawn(async move { n1.accept().await?.handshake().await });
+    assert!(n0.dial_known(&dial).await.is_some());
+}
+
+#[tokio::test]
 async fn the_ip_of_a_nat_neither_hides_the_listed_address_nor_passes_for_the_node() {
     let fixture = Fixture::new();
     let n0 = fixture.not_sharing("n0").await;
