@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::wire::headers::{STALLED, TIME};
 use certificates::{Reloading, handshake};
 use dial::Host;
+use futures::TryFutureExt;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 use runtime::budget::MemoryBudget;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -29,11 +31,8 @@ use crate::request::PendingRequest;
 use crate::response::{self, HttpResponse};
 use crate::stream::Stream;
 
-/// The timeout for establishing a connection, including its handshakes.
+/// The timeout for a lookup, and for a connection to one address, including its handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// The part of that for the lookup, or for one address. It ends first, so that its error is shown.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts to connect.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
@@ -222,10 +221,7 @@ impl NodeLink {
         let host = Host::new(&self.node.address);
         let mut last_reason = String::new();
         loop {
-            match timeout(CONNECT_TIMEOUT, self.connect(&host))
-                .await
-                .unwrap_or_else(|elapsed| Err(elapsed.into()))
-            {
+            match self.connect(&host).await {
                 Ok((session, ended)) => {
                     info!(node = self.node.name, "connected to a node");
                     last_reason.clear();
@@ -233,7 +229,7 @@ impl NodeLink {
                     info!(node = self.node.name, "disconnected from a node");
                 }
                 Err(error) => {
-                    let reason = handshake::reason(&error, "--ca");
+                    let reason = error.to_string();
                     if last_reason != reason {
                         let Node { name, address } = &self.node;
                         warn!(node = name, address, reason, "cannot connect to a node");
@@ -252,12 +248,20 @@ impl NodeLink {
         }
 
         let name = ServerName::try_from(self.node.name.clone()).map_err(io::Error::other)?;
-        let secure = |tcp| {
-            let connecting = TlsConnector::from(self.tls.get()).connect(name.clone(), tcp);
+        let open = |tcp| {
             let explain = |error: io::Error| io::Error::other(handshake::reason(&error, "--ca"));
-            async move { connecting.await.map_err(explain) }
+            self.handshake(name.clone(), tcp).map_err(explain)
         };
-        let stream = host.connect(DIAL_TIMEOUT, secure).await?;
+        host.connect(CONNECT_TIMEOUT, open).await
+    }
+
+    /// Performs the handshakes of TLS and HTTP/2, and opens the shared stream.
+    async fn handshake(
+        &self,
+        name: ServerName<'static>,
+        tcp: TcpStream,
+    ) -> io::Result<(Session, JoinHandle<()>)> {
+        let stream = TlsConnector::from(self.tls.get()).connect(name, tcp).await?;
 
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())

@@ -208,6 +208,8 @@ fn channel(endpoint: &Endpoint, timeout: Duration) -> Channel {
     let port = uri.port_u16().unwrap_or(default_port);
     let host = Arc::new(Host::new(&format!("{}:{port}", uri.host().unwrap_or_default())));
 
+    // The dial ends before its request does, so that its error is the one that is shown.
+    let timeout = timeout.mul_f64(0.8);
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let host = Arc::clone(&host);
         async move { host.connect(timeout, |tcp| ready(Ok(TokioIo::new(tcp)))).await }
