@@ -27,7 +27,7 @@ pub(crate) struct Health {
     pub(crate) bytes: BTreeMap<GroupId, u64>,
     /// The last known boot id of each node's machine.
     pub(super) machines: BTreeMap<NodeId, String>,
-    /// The peer address that each node has last advertised. It may have moved since it joined.
+    /// The current peer address of each node, which may have moved since it joined.
     pub(super) addresses: BTreeMap<NodeId, String>,
     /// The reachable nodes, each with the zone that it reports.
     pub(super) zones: BTreeMap<NodeId, Option<Zone>>,
@@ -61,7 +61,7 @@ impl Health {
             }
 
             let Some(peer) = view.peers.get(&id) else { continue };
-            health.addresses.extend(peer.advertised_address().map(|address| (id, address)));
+            health.addresses.extend(peer.current_address().map(|address| (id, address)));
             let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
             health
                 .machines

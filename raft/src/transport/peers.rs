@@ -123,9 +123,10 @@ impl Peer {
         }
     }
 
-    /// Returns the address that the peer advertised in its last hello.
-    pub fn advertised_address(&self) -> Option<String> {
-        self.dialer.addresses.lock().greeted.clone()
+    /// Returns the address in the peer's last hello, or else the one in the seeds.
+    pub fn current_address(&self) -> Option<String> {
+        let Addresses { configured, greeted, .. } = self.dialer.addresses.lock().clone();
+        greeted.or(configured)
     }
 
     /// Sets the address that the meta group has for the peer.
