@@ -207,7 +207,7 @@ fn server_options(config: &Config) -> Result<server::Options, Failure> {
     Ok(options)
 }
 
-/// Claims the data directory. That writes a few bytes, for which a full disk may keep it waiting.
+/// Claims the data directory. A disk that is full or unreachable may keep it waiting.
 async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
     const RETRY_PAUSE: Duration = Duration::from_secs(5);
     let may_wait = options.storage.on_disk_floor == raft::OnDiskFloor::Wait;
@@ -215,6 +215,12 @@ async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
         match Claim::take(options.clone(), &SystemEntropy) {
             Err(error) if may_wait && error.fault().is_some_and(disk::Fault::is_disk_full) => {
                 tracing::error!("waiting for free disk space: {error}");
+                systemd::report_start();
+            }
+            Err(error)
+                if may_wait && error.fault().is_some_and(disk::Fault::is_transport_error) =>
+            {
+                tracing::error!("waiting for the disk: {error}");
                 systemd::report_start();
             }
             claimed => return claimed,

@@ -51,6 +51,10 @@ impl Log {
         let mut gaps = Vec::new();
         let (store, journal_damage) =
             LmdbStore::open_readable_part(directory).or_else(|fault| {
+                if fault.is_of_environment() {
+                    return Err(fault);
+                }
+
                 warn(&fault);
                 gaps = pages::salvage(directory)?;
                 // Damage that left no gap may be a stale page, or a key that has left its group.

@@ -165,11 +165,11 @@ impl WorkingCopy<'_> {
         self.usable(what, replayed)
     }
 
-    /// Turns an error into a warning, except that a full disk must not be mistaken for damage.
+    /// Turns an error into a warning, unless it is one of the machine, and so no damage.
     fn usable<T>(&self, what: &str, result: Result<T, OpenError>) -> Result<Option<T>, Fault> {
         let why = match result {
             Ok(usable) => return Ok(Some(usable)),
-            Err(OpenError::Fault(fault)) if fault.is_out_of_space() => return Err(fault),
+            Err(OpenError::Fault(fault)) if fault.is_of_environment() => return Err(fault),
             Err(OpenError::Fault(fault)) => fault.without_advice(),
             Err(error) => error.to_string(),
         };

@@ -14,6 +14,7 @@ use platform::page_cache::{self, DIRECT_FLAG};
 
 use crate::direct::ALIGNMENT;
 use crate::fault::{Fault, OrFault};
+use crate::file::is_of_volume;
 use crate::read;
 
 /// A file that is read with direct I/O, or through the page cache if its file system has none.
@@ -127,7 +128,7 @@ pub fn evict_files(folder: &Path) -> Result<(), Fault> {
 
     for entry in entries {
         let path = entry.or_fault("list directory", folder)?.path();
-        if path.is_file() {
+        if path.is_file() && !path.file_name().is_some_and(is_of_volume) {
             // A dirty page would stay. The first sync may report a write that failed before this
             // call, which is the very reason to read the device.
             let file = File::open(&path).or_fault("open file", &path)?;

@@ -85,7 +85,12 @@ impl Fault {
             heed::Error::Decoding(what) => Cause::Corrupt(what.to_string()),
             error => Cause::Lmdb(error),
         };
-        Self::new(operation, path, cause)
+
+        let mut fault = Self::new(operation, path, cause);
+        if fault.is_out_of_address_space() {
+            fault.advice = Some("; raise the limit on address space (`ulimit -v`)".into());
+        }
+        fault
     }
 
     /// Creates a fault for a bug or a misuse, such as a panic. The data may be intact.
@@ -181,6 +186,11 @@ impl Fault {
     pub fn is_out_of_space(&self) -> bool {
         self.is_disk_full()
             || matches!(self.cause, Cause::Lmdb(heed::Error::Mdb(MdbError::MapFull)))
+    }
+
+    /// Whether the machine lacks space or cannot reach the disk, whatever the data is like.
+    pub fn is_of_environment(&self) -> bool {
+        self.is_out_of_space() || self.is_out_of_address_space() || self.is_transport_error()
     }
 
     /// Whether the fault was caused by corrupt or unreadable data.

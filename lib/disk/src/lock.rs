@@ -1,7 +1,7 @@
 //! An exclusive lock that allows only one process per data directory.
 
 use std::fs::File;
-use std::io::{Read, Seek, Write};
+use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
@@ -37,16 +37,13 @@ impl DirectoryLock {
     /// Locks the directory. Fails immediately if another process holds the lock.
     pub fn take(directory: &Path) -> Result<Self, LockError> {
         let path = directory.join("lock");
-        let mut file = File::options()
+        let file = File::options()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
             .open(&path)
             .or_fault("open lock file", &path)?;
-
-        let mut holder = String::new();
-        file.read_to_string(&mut holder).or_fault("read lock file", &path)?;
 
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(mut held) => {
@@ -60,7 +57,7 @@ impl DirectoryLock {
             }
             Err((_, nix::errno::Errno::EWOULDBLOCK)) => Err(LockError::Held {
                 path: directory.to_owned(),
-                holder: holder.trim().parse().ok(),
+                holder: Self::last_holder(directory),
             }),
             Err((_, errno)) => {
                 Err(LockError::Fault(Fault::io("lock directory", path, errno.into())))

@@ -70,10 +70,14 @@ fn clear_folder(folder: &Path) -> Result<(), Fault> {
     };
     for entry in entries {
         let path = entry.or_fault("list directory", folder)?.path();
-        if !path.is_dir() {
-            file::remove_if_present(&path)?;
-        } else if !path.file_name().is_some_and(file::is_of_volume) {
+        if path.file_name().is_some_and(file::is_of_volume) {
+            continue;
+        }
+
+        if path.is_dir() {
             file::remove_folder(&path)?;
+        } else {
+            file::remove_if_present(&path)?;
         }
     }
     file::sync_directory(folder)
@@ -88,7 +92,8 @@ mod tests {
     const OLD: Incarnation = Incarnation([2; 16]);
     const NEW: Incarnation = Incarnation([3; 16]);
     const DELETED: [&str; 3] = ["replication/data.mdb", "state/0/data.mdb", "editions"];
-    const KEPT: [&str; 4] = ["lock", "lost+found/1", "state/lost+found/1", "node.key"];
+    const KEPT: [&str; 5] =
+        ["lock", "lost+found/1", "state/lost+found/1", "state/.quota", "node.key"];
 
     /// A member's directory, in which the incarnation `OLD` has begun to rejoin.
     fn directory(incarnation: Incarnation) -> tempfile::TempDir {

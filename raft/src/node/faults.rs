@@ -125,8 +125,9 @@ impl Faults {
         }
         if fault.is_out_of_address_space() {
             return Fatal::Misconfigured(format!(
-                "{fault}; the log and each state reserve storage.map_size of address space, so \
-                 lower that, or raise `ulimit -v` or the unit's LimitAS"
+                "{}; the log and each state reserve storage.map_size of address space, so lower \
+                 that, or raise `ulimit -v` or the unit's LimitAS",
+                fault.without_advice()
             ));
         }
 

@@ -47,6 +47,9 @@ async fn recovery_uses_the_newest_survivor_and_keeps_the_originals() {
     let groups = found["groups"].as_array().unwrap();
     assert!(groups.len() == 4 && groups.iter().all(|it| it["node"] == *survivor), "{found}");
     assert_eq!(found["lost_shards"], "");
+    let limited = old.shell(&format!("ulimit -v 4000000; rdb recover {both} --dry-run"));
+    assert!(!limited.err.contains("damaged"), "{limited:?}");
+    limited.fails(1, "address space");
     let new = recovered(old, both).await;
     assert_ne!(new.cluster_id, id);
     assert_eq!(new.shell("rdbctl export").ok(), rows);

@@ -108,7 +108,9 @@ async fn a_start_waits_out_a_transport_error_at_any_file() {
     let failing = FailingIo::compile();
 
     let errors = [Errno::ENOLINK, Errno::ETIMEDOUT].into_iter().cycle();
-    for (file, error) in [LOG, JOURNAL, STATE, "state/1/marker", SNAPSHOT].into_iter().zip(errors) {
+    let all_files = node.data.display().to_string();
+    let files = [LOG, JOURNAL, STATE, "state/1/marker", SNAPSHOT, &all_files];
+    for (file, error) in files.into_iter().zip(errors) {
         node.kill();
         node.forget_last_check();
         failing.fail_reads(file, error);
