@@ -9,7 +9,7 @@
 //! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
 //! * With a [`Sweep`], a check also compares the page cache with the device.
 //! * [`CompactCopy`] reads a compacted copy while LMDB writes it.
-//! * [`complete_commit`] mends a file after a failed write of its meta page.
+//! * [`complete_commit`] fixes a file after a failed write of its meta page.
 //! * [`salvage()`] saves the readable pairs of a file that fails the check.
 //!
 //! Bytes that LMDB never reads are not checked: unused space within a page, free pages, and the

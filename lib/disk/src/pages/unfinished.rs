@@ -45,7 +45,7 @@ pub fn complete_commit(directory: &Path) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Replaces the `damage` of a file that breaks B4, if [`complete_commit`] would mend it.
+/// Replaces the `damage` of a file that breaks B4, if [`complete_commit`] would fix it.
 pub(super) fn explain(file: &File, metas: &Metas, damage: Damage) -> Damage {
     match find(file, metas) {
         Ok(Some(meta)) => Damage::Unfinished { transaction: meta.transaction },
