@@ -166,8 +166,10 @@ async def test_the_error_says_what_failed_at_each_address(
     assert f"{url} at {SECOND}: the TLS handshake failed: timed out" in raised.value.message
 
 
-async def test_the_error_names_an_address_that_was_too_slow(relayed, relay, suspend):
-    relay.always("", after(lambda: suspend(PATIENCE_SECONDS), reject(503, "no_leader")))
+async def test_the_error_names_an_address_that_was_too_slow(relayed, relay, monkeypatch, suspend):
+    # The call's time runs out in its first pause, when the response has been read to its end.
+    monkeypatch.setattr(_retries, "backoff", lambda _rounds: suspend(PATIENCE_SECONDS) or 0)
+    relay.always("", reject(503, "no_leader"))
     with (
         never_shaking_hands(FIRST, relay.server_port),
         fails(rdb.Unavailable, "no_leader", f"{FIRST}: the TLS handshake failed.*{SECOND}: "),
