@@ -212,19 +212,18 @@ async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
     const RETRY_PAUSE: Duration = Duration::from_secs(5);
     let may_wait = options.storage.on_disk_floor == raft::OnDiskFloor::Wait;
     loop {
-        match Claim::take(options.clone(), &SystemEntropy) {
-            Err(error) if may_wait && error.fault().is_some_and(disk::Fault::is_disk_full) => {
-                tracing::error!("waiting for free disk space: {error}");
-                systemd::report_start();
-            }
-            Err(error)
-                if may_wait && error.fault().is_some_and(disk::Fault::is_transport_error) =>
-            {
-                tracing::error!("waiting for the disk: {error}");
-                systemd::report_start();
-            }
+        let error = match Claim::take(options.clone(), &SystemEntropy) {
+            Err(error) if may_wait => error,
             claimed => return claimed,
-        }
+        };
+        let awaited = match error.fault() {
+            Some(fault) if fault.is_disk_full() => "free disk space",
+            Some(fault) if fault.is_transport_error() => "the disk",
+            _ => return Err(error),
+        };
+
+        tracing::error!("waiting for {awaited}: {error}");
+        systemd::report_start();
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }

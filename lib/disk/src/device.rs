@@ -4,7 +4,7 @@
 //! lost the data. Direct I/O bypasses the cache. The kernel first writes the dirty pages of the
 //! range, so a direct read is never older than a write that has returned.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -14,7 +14,7 @@ use platform::page_cache::{self, DIRECT_FLAG};
 
 use crate::direct::ALIGNMENT;
 use crate::fault::{Fault, OrFault};
-use crate::file::is_of_volume;
+use crate::file::own_entries;
 use crate::read;
 
 /// A file that is read with direct I/O, or through the page cache if its file system has none.
@@ -121,14 +121,8 @@ pub fn lacks_direct_io(path: &Path) -> bool {
 /// Drops the files in `folder` from the page cache, so that their next reads come from the device.
 /// Pages that a process has mapped stay. A missing folder is not an error.
 pub fn evict_files(folder: &Path) -> Result<(), Fault> {
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.or_fault("list directory", folder)?,
-    };
-
-    for entry in entries {
-        let path = entry.or_fault("list directory", folder)?.path();
-        if path.is_file() && !path.file_name().is_some_and(is_of_volume) {
+    for path in own_entries(folder)? {
+        if path.is_file() {
             // A dirty page would stay. The first sync may report a write that failed before this
             // call, which is the very reason to read the device.
             let file = File::open(&path).or_fault("open file", &path)?;
@@ -141,6 +135,8 @@ pub fn evict_files(folder: &Path) -> Result<(), Fault> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use failpoints::CrashPoint;
 
@@ -16,6 +16,18 @@ const REMOVAL_RETRIES_MAX: usize = 16;
 /// `.zfs` do. rdb neither reads nor changes those.
 pub fn is_of_volume(name: &std::ffi::OsStr) -> bool {
     name == "lost+found" || name.as_encoded_bytes().starts_with(b".")
+}
+
+/// Returns the entries of a folder, except those of its volume. A missing folder has none.
+pub fn own_entries(folder: &Path) -> Result<Vec<PathBuf>, Fault> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.or_fault("list directory", folder)?,
+    };
+
+    let entries: Vec<_> = entries.collect::<Result<_, _>>().or_fault("list directory", folder)?;
+    let own = entries.iter().filter(|entry| !is_of_volume(&entry.file_name()));
+    Ok(own.map(fs::DirEntry::path).collect())
 }
 
 /// Atomically replaces the file at `path`: writes a temporary file, syncs it, renames it and syncs

@@ -4,14 +4,11 @@
 //! any, and replaces the identity last, so a start after a crash repeats the deletion. The file
 //! stays until the join is complete, because it ties the empty node to its cluster.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use api::{ClusterId, Incarnation};
-use disk::fault::OrFault;
 use disk::{Fault, file, sealed};
 
 use super::{Identity, IdentityError, generations};
@@ -64,16 +61,7 @@ pub(crate) fn resume(
 
 /// Durably empties a folder, which may be a mount point.
 fn clear_folder(folder: &Path) -> Result<(), Fault> {
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.or_fault("list directory", folder)?,
-    };
-    for entry in entries {
-        let path = entry.or_fault("list directory", folder)?.path();
-        if path.file_name().is_some_and(file::is_of_volume) {
-            continue;
-        }
-
+    for path in file::own_entries(folder)? {
         if path.is_dir() {
             file::remove_folder(&path)?;
         } else {
@@ -85,6 +73,8 @@ fn clear_folder(folder: &Path) -> Result<(), Fault> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::identity::tests::adopted;
 
