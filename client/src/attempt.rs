@@ -6,15 +6,21 @@
 use std::time::Duration;
 
 use api::Applied;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
-use reqwest::{RequestBuilder, StatusCode};
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
+use http::request::Builder;
+use http::{Method, Request, StatusCode};
 use serde::Deserialize;
 use tokio::time::Instant;
+use url::Url;
 
 use crate::error::{Error, RATE_LIMITED, is_throttling};
 use crate::response::Response;
 use crate::retry::Trouble;
 use crate::trace::Step;
+
+/// The request of one attempt, or why HTTP cannot express it.
+pub(crate) type HttpRequest = http::Result<Request<Bytes>>;
 
 /// The result of one attempt.
 #[derive(Debug)]
@@ -54,19 +60,24 @@ pub(crate) struct Received {
     pub(crate) sent: Instant,
 }
 
-/// Adds a JSON body, the idempotency key and the server-side timeout to `post`.
-pub(crate) fn command(
-    post: RequestBuilder,
-    body: &[u8],
-    key: &str,
-    timeout: Duration,
-) -> RequestBuilder {
+/// Begins a request.
+pub(crate) fn begin(method: Method, url: &Url) -> Builder {
+    Request::builder().method(method).uri(url.as_str())
+}
+
+pub(crate) fn get(url: &Url) -> HttpRequest {
+    begin(Method::GET, url).body(Bytes::new())
+}
+
+/// Adds a JSON body, the idempotency key and the server-side timeout to a request.
+pub(crate) fn command(request: Builder, body: &[u8], key: &str, timeout: Duration) -> HttpRequest {
     // Shorter than our own timeout, so that the node's report of the outcome still arrives.
     let server_timeout_ms = timeout.mul_f64(0.9).as_millis().max(1);
-    post.header(CONTENT_TYPE, "application/json")
+    request
+        .header(CONTENT_TYPE, "application/json")
         .header("idempotency-key", key)
         .header("rdb-timeout-ms", server_timeout_ms.to_string())
-        .body(body.to_vec())
+        .body(Bytes::copy_from_slice(body))
 }
 
 /// Returns the failure for a status code that no node sends on the requested route.
@@ -129,10 +140,14 @@ fn plain_detail(body: &[u8]) -> Option<String> {
     (is_sentence && text.len() <= BYTES_MAX).then(|| text.to_owned())
 }
 
-pub(crate) fn transport_failure(error: &reqwest::Error) -> Failed {
-    if error.is_connect() {
-        return unreachable(&root_cause(error));
-    }
+/// Returns the failure for a request that HTTP cannot express, such as one with an overlong URL.
+pub(crate) fn unsendable(error: &http::Error) -> Failed {
+    let message = format!("the request cannot be sent: {error}");
+    Failed { status: 400, ..Failed::new(Trouble::Final(Applied::No), "bad_request", &message) }
+}
+
+/// Returns the failure for a connection that has broken after the request may have been sent.
+pub(crate) fn broken(error: &dyn std::error::Error) -> Failed {
     lost(0, &cause(error))
 }
 
@@ -145,7 +160,7 @@ pub(crate) fn lost(status: u16, message: &str) -> Failed {
 }
 
 /// Formats the error with all its sources, because the outermost message rarely names the cause.
-pub(crate) fn cause(error: &dyn std::error::Error) -> String {
+fn cause(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {

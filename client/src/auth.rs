@@ -38,7 +38,7 @@ pub use api::auth::{
 use api::auth::{PasswordHash, Token, TokenHash, UserChange};
 #[cfg(feature = "passwords")]
 use api::{auth::Salt, limits::PASSWORD_BYTES_MAX};
-use reqwest::Method;
+use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

@@ -3,11 +3,13 @@
 #[cfg(feature = "grpc")]
 mod grpc;
 
+use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-use reqwest::header::HeaderValue;
-use reqwest::{Certificate, Identity, Url};
+use dial::tls::{self, SettingsError};
+use http::HeaderValue;
+use url::Url;
 
 use crate::endpoint::transport::Transport;
 use crate::handle::Client;
@@ -69,7 +71,7 @@ pub enum BuildError {
     #[error("cannot parse the CA certificates: {source}")]
     BadCa {
         /// The underlying error.
-        source: reqwest::Error,
+        source: Box<dyn Error + Send + Sync>,
     },
     /// The PEM passed to [`Builder::ca_pem`] contains no certificate.
     #[error("the CA file contains no certificate")]
@@ -78,7 +80,7 @@ pub enum BuildError {
     #[error("the client's certificate and key cannot be read as PEM")]
     BadIdentity {
         /// The underlying error.
-        source: reqwest::Error,
+        source: Box<dyn Error + Send + Sync>,
     },
     /// A timeout is zero.
     #[error("{name} must be greater than zero")]
@@ -96,12 +98,23 @@ pub enum BuildError {
         /// The underlying error.
         source: tonic::transport::Error,
     },
-    /// The HTTP client could not be created.
-    #[error("cannot set up HTTP: {source}")]
+    /// The client's private key is of an unknown kind, or belongs to another certificate.
+    #[error("the client's key cannot be used with its certificate: {source}")]
     Http {
         /// The underlying error.
-        source: reqwest::Error,
+        source: Box<dyn Error + Send + Sync>,
     },
+}
+
+impl BuildError {
+    fn from_tls(error: SettingsError) -> Self {
+        match error {
+            SettingsError::BadCa(source) => Self::BadCa { source: source.into() },
+            SettingsError::NoCa => Self::NoCa,
+            SettingsError::BadIdentity(source) => Self::BadIdentity { source: source.into() },
+            SettingsError::WrongKey(source) => Self::Http { source: source.into() },
+        }
+    }
 }
 
 impl Client {
@@ -116,8 +129,8 @@ impl Builder {
     /// Sets the URLs of the nodes or the proxy, each as `https://host:port`.
     ///
     /// One endpoint is enough, because any node serves any request. A call fails over between all
-    /// addresses of all endpoints. Use `http://` for a node that serves plain HTTP. A path in the
-    /// URL is ignored.
+    /// addresses of all endpoints. Use `http://` for a node that serves plain HTTP. A path or a
+    /// user in the URL is ignored.
     #[must_use]
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.endpoints = endpoints.into_iter().map(Into::into).collect();
@@ -208,8 +221,9 @@ impl Builder {
     /// Fails if there is no endpoint, or if an endpoint, a certificate or a timeout is invalid.
     pub fn build(self) -> Result<Client, BuildError> {
         let urls = self.urls()?;
-        let shared = Shared::new(urls, self.transport()?, self.settings);
-        shared.map(Client::new).map_err(|source| BuildError::Http { source })
+        let tls = self.tls().map_err(BuildError::from_tls)?;
+        let transport = Transport { tls, bearer: self.settings.bearer.clone() };
+        Ok(Client::new(Shared::new(urls, transport, self.settings)))
     }
 
     /// Validates the timeouts and endpoints, and returns each endpoint's `/command` URL.
@@ -226,18 +240,18 @@ impl Builder {
         self.endpoints.iter().map(|text| command_url(text)).collect()
     }
 
-    fn transport(&self) -> Result<Transport, BuildError> {
-        let ca = self.ca_pem.as_deref().map(Certificate::from_pem_bundle).transpose();
-        let ca = ca.map_err(|source| BuildError::BadCa { source })?;
-        if ca.as_ref().is_some_and(Vec::is_empty) {
-            return Err(BuildError::NoCa);
+    fn tls(&self) -> Result<tls::Settings, SettingsError> {
+        let mut tls = tls::Settings::default();
+        if let Some(pem) = &self.ca_pem {
+            tls.trust_only(pem)?;
         }
-
-        let identity = self.identity.as_ref().map(|Pem(pem)| Identity::from_pem(pem)).transpose();
-        let identity = identity.map_err(|source| BuildError::BadIdentity { source })?;
-
-        let bearer = self.settings.bearer.clone();
-        Ok(Transport { ca, identity, skip_verify: self.skip_verify, bearer })
+        if self.skip_verify {
+            tls.trust_anyone();
+        }
+        if let Some(Pem(pem)) = &self.identity {
+            tls.present(pem)?;
+        }
+        Ok(tls)
     }
 }
 
@@ -252,12 +266,11 @@ pub(crate) fn secret(text: &str) -> HeaderValue {
 
 fn command_url(endpoint: &str) -> Result<Url, BuildError> {
     let bad = || BuildError::BadEndpoint { endpoint: endpoint.to_owned() };
-    let mut url = Url::parse(endpoint).map_err(|_| bad())?;
+    let url = Url::parse(endpoint).map_err(|_| bad())?;
     if !matches!(url.scheme(), "http" | "https") || !url.has_host() {
         return Err(bad());
     }
-    url.set_path("/command");
-    Ok(url)
+    Url::parse(&format!("{}/command", url.origin().ascii_serialization())).map_err(|_| bad())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 pub use api::backup::{Backup, BackupId, Extension, Spool};
 pub use api::schedule::{Backups, NodeBackups, StoredBackup};
 use bytes::Bytes;
-use reqwest::Method;
+use http::Method;
 
 use crate::error::Error;
 use crate::handle::Client;

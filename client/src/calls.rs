@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use api::row::{LeaseId, Lifetime};
+use http::Method;
 
-use crate::attempt::{Attempt, Failed, classify, command};
+use crate::attempt::{Attempt, Failed, begin, classify, command};
 use crate::entry::{Entry, millis};
 use crate::error::Error;
 use crate::execute::random_key;
@@ -248,8 +249,8 @@ impl Client {
         let shared = &*self.shared;
         let body = Request { action: "get", payload }.json();
 
-        let post =
-            |url| command(shared.http.post(url), &body, &random_key(), shared.attempt_timeout());
+        let timeout = shared.attempt_timeout();
+        let post = |url| command(begin(Method::POST, &url), &body, &random_key(), timeout);
         let all = shared.broadcast("get", post, |received| {
             match classify(received.status, &received.headers, &received.body) {
                 Attempt::Success(response) => Ok(Ok(Located::from_response(response))),

@@ -28,7 +28,7 @@ pub use api::cluster::{
 pub use api::reshard::Size;
 pub use api::shard::BadShards;
 pub use api::{ShardId, ShardSet};
-use reqwest::Method;
+use http::Method;
 use serde_json::{Value, json};
 
 use crate::error::Error;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use api::quota::QuotaUsage;
-use reqwest::Method;
+use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 

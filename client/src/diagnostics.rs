@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use reqwest::header::CONTENT_TYPE;
-use reqwest::{Method, StatusCode};
+use http::header::CONTENT_TYPE;
+use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use api::activity::LogOverridden;
 
-use crate::attempt::{Failed, Received, parse_error};
+use crate::attempt::{Failed, Received, begin, parse_error};
 use crate::error::Error;
 use crate::handle::Client;
 use crate::manage::{RestRequest, at};
@@ -106,8 +106,8 @@ impl Client {
         });
 
         let request = |url| {
-            let put = self.shared.http.put(at(url, &["log"]));
-            put.header(CONTENT_TYPE, "application/json").body(change.to_string())
+            let put = begin(Method::PUT, &at(url, &["log"]));
+            put.header(CONTENT_TYPE, "application/json").body(change.to_string().into())
         };
         let read = |received| {
             Ok(response::json::<LogOverridden>(&body(received)?).map(|changed| changed.node))

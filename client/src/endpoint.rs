@@ -1,13 +1,13 @@
 //! Sends requests to one endpoint, at the best of its addresses.
 //!
-//! The client resolves names itself, and gives reqwest one address at a time. reqwest would not
-//! remember which address has failed, nor move on from one that accepts connections and then hangs.
+//! Each address has its own connections and its own record of failures, so a call moves on from one
+//! that accepts requests and then hangs.
 
 mod address;
+mod connector;
 mod exchange;
 mod name;
 mod pool;
-pub(crate) mod setup;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transport;
@@ -17,23 +17,27 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt;
-use reqwest::header::ACCEPT;
-use reqwest::{Request, RequestBuilder, Response, Url};
+use http::header::{ACCEPT, AUTHORIZATION};
+use http::{HeaderValue, Request, Response};
+use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::capture_connection;
 use tokio::time::{Instant, sleep};
+use url::Url;
 
 pub(crate) use self::address::Address;
-pub(crate) use self::exchange::{Exchange, Terms};
+pub(crate) use self::exchange::{Exchange, Terms, next_chunk};
 pub(crate) use self::name::{Name, Tried};
 pub(crate) use self::pool::Lane;
 use self::pool::Pool;
-use self::setup::CONNECT_TIMEOUT;
-use self::transport::Transport;
-use crate::attempt::{Failed, Received, transport_failure, unreachable};
+use self::transport::{CONNECT_TIMEOUT, Transport};
+use crate::attempt::{Failed, HttpRequest, Received, get, unsendable};
 use crate::retry::Trouble;
 
 /// The `Accept` header. It requests errors as problem documents, which include the error code.
-const ACCEPTED: &str = "application/json, application/problem+json";
+const ACCEPTED: HeaderValue =
+    HeaderValue::from_static("application/json, application/problem+json");
 
 /// The size of an HTTP/2 frame. Smaller requests pass a slow link one after another, so their
 /// responses show progress.
@@ -55,11 +59,10 @@ impl Endpoint {
     /// Sends a request, and reads the whole response.
     pub(crate) async fn send(
         &self,
-        request: RequestBuilder,
+        request: HttpRequest,
         terms: Terms,
         tried: &mut Tried,
     ) -> Result<Received, Failed> {
-        let request = request.header(ACCEPT, ACCEPTED);
         let (exchange, response) = self.open(request, terms, tried).await?;
         exchange.receive(response).await
     }
@@ -67,7 +70,7 @@ impl Endpoint {
     /// Sends a request that is safe to repeat to one address after another, until one responds.
     pub(crate) async fn send_to_any(
         &self,
-        request: impl Fn(Url) -> RequestBuilder,
+        request: impl Fn(Url) -> HttpRequest,
         terms: Terms,
     ) -> Result<Received, Failed> {
         let mut tried = Tried::default();
@@ -83,11 +86,11 @@ impl Endpoint {
     /// Sends a request, and waits for the headers of its response.
     pub(crate) async fn open(
         &self,
-        request: RequestBuilder,
+        request: HttpRequest,
         terms: Terms,
         tried: &mut Tried,
-    ) -> Result<(Exchange, Response), Failed> {
-        let request = request.build().map_err(|error| transport_failure(&error))?;
+    ) -> Result<(Exchange, Response<Incoming>), Failed> {
+        let request = self.complete(request)?;
         let remaining = terms.deadline.saturating_duration_since(Instant::now());
         let setup_max = remaining.min(terms.silence_max);
         let connect = |address| self.connect(address, &request, terms);
@@ -97,25 +100,37 @@ impl Endpoint {
         self.name.reach(tried, lookup_max, setup_max, connect).await
     }
 
-    /// Runs a request until its address has a connection, and returns the rest of it.
+    /// Adds the headers that all requests have.
+    fn complete(&self, request: HttpRequest) -> Result<Request<Bytes>, Failed> {
+        let mut request = request.map_err(|error| unsendable(&error))?;
+        request.headers_mut().entry(ACCEPT).or_insert(ACCEPTED);
+        if let Some(bearer) = &self.transport.bearer {
+            request.headers_mut().insert(AUTHORIZATION, bearer.clone());
+        }
+        Ok(request)
+    }
+
+    /// Runs a request until it has a connection, and returns the rest of it.
     ///
-    /// reqwest connects only for a request, so each address of a race gets a copy. Only one copy is
-    /// sent: a request leaves only while it is polled, and that poll ends the race.
+    /// hyper connects only for a request, so each address of a race gets a copy. Only one copy is
+    /// sent: a request gets its connection only while it is polled, and that poll ends the race.
     async fn connect(
         &self,
         address: Arc<Address>,
-        request: &Request,
+        request: &Request<Bytes>,
         terms: Terms,
-    ) -> Result<impl Future<Output = Result<(Exchange, Response), Failed>>, Failed> {
-        let request = request.try_clone().expect("no request has a stream as its body");
-        let lane = if is_large(&request) { Lane::Uploads } else { terms.lane };
+    ) -> Result<impl Future<Output = Result<(Exchange, Response<Incoming>), Failed>>, Failed> {
+        let lane = if is_large(request) { Lane::Uploads } else { terms.lane };
         let pool = self.pool(&address, lane)?;
+        let mut request = request.clone();
+        let connection = capture_connection(&mut request);
+        let exchange = Exchange::new(address, pool, connection.clone(), terms);
 
         // This future is large, and would otherwise be part of every call's future.
-        let mut open = Box::pin(self.open_at(address, Arc::clone(&pool), request, terms));
+        let mut open = Box::pin(self.open_with(exchange, request, terms));
         let ended = poll_fn(|context| match open.poll_unpin(context) {
             Poll::Ready(result) => Poll::Ready(Some(result)),
-            Poll::Pending if pool.has_connected() => Poll::Ready(None),
+            Poll::Pending if connection.connection_metadata().is_some() => Poll::Ready(None),
             Poll::Pending => Poll::Pending,
         });
 
@@ -126,31 +141,28 @@ impl Endpoint {
         }
     }
 
-    async fn open_at(
+    async fn open_with(
         &self,
-        address: Arc<Address>,
-        pool: Arc<Pool>,
-        request: Request,
+        mut exchange: Exchange,
+        request: Request<Bytes>,
         terms: Terms,
-    ) -> Result<(Exchange, Response), Failed> {
-        let is_upload = is_large(&request);
+    ) -> Result<(Exchange, Response<Incoming>), Failed> {
+        let address = Arc::clone(&exchange.address);
         let upload = async {
-            if is_upload {
+            if is_large(&request) {
                 self.while_alive(&address, terms.silence_max).await;
             }
         };
 
-        let mut exchange = Exchange::new(Arc::clone(&address), pool, terms);
-        let response = exchange.send(request, upload).await?;
+        let response = exchange.send(&request, upload).await?;
         Ok((exchange, response))
     }
 
     fn pool(&self, address: &Address, lane: Lane) -> Result<Arc<Pool>, Failed> {
-        let create = || {
-            let http = self.transport.pinned(&self.name.url, address.socket, lane);
-            Pool::new(http, address.socket, lane)
-        };
-        address.pool(lane, create).map_err(|error| unreachable(&transport_failure(&error).message))
+        address.pool(lane, || {
+            let tls = self.name.tls(&self.transport.tls, &["h2", "http/1.1"])?;
+            Ok(Pool::new(address.socket, lane, tls))
+        })
     }
 
     /// Ends when the address does not answer a probe on another connection.
@@ -167,16 +179,17 @@ impl Endpoint {
         }
     }
 
-    /// Returns a URL that every node and proxy answers cheaply.
-    pub(crate) fn probe_url(&self) -> Url {
-        self.name.url.join("/livez").expect("a constant path is valid")
+    /// Returns a request that every node and proxy answers cheaply.
+    pub(crate) fn probe_request(&self) -> HttpRequest {
+        get(&self.name.url.join("/livez").expect("a constant path is valid"))
     }
 
     async fn probe(&self, address: &Address, silence_max: Duration) -> bool {
         let Ok(pool) = self.pool(address, Lane::Probes) else { return false };
+        let Ok(request) = self.complete(self.probe_request()) else { return false };
         let is_answered = tokio::select! {
             biased;
-            response = pool.http.get(self.probe_url()).send() => response.is_ok(),
+            response = pool.send(&request) => response.is_ok(),
             () = pool.silence(silence_max) => false,
         };
 
@@ -187,7 +200,6 @@ impl Endpoint {
     }
 }
 
-fn is_large(request: &Request) -> bool {
-    let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
-    body.len() > SMALL_BODY_BYTES_MAX
+fn is_large(request: &Request<Bytes>) -> bool {
+    request.body().len() > SMALL_BODY_BYTES_MAX
 }

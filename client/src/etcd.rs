@@ -2,12 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use http::Method;
 use percent_encoding::utf8_percent_encode;
-use reqwest::Url;
 use serde::Deserialize;
 use serde_json::json;
+use url::Url;
 
-use crate::attempt::{Failed, Received, command, parse_error};
+use crate::attempt::{Failed, Received, begin, command, parse_error};
 use crate::error::Error;
 use crate::handle::Client;
 use crate::manage::RESERVED;
@@ -49,7 +50,7 @@ impl Client {
 
         let build = |mut url: Url, id: &str, timeout| {
             url.set_path("/v3/kv/txn");
-            let request = self.shared.http.post(url).header("rdb-collection", store.as_str());
+            let request = begin(Method::POST, &url).header("rdb-collection", store.as_str());
             command(request, body.as_bytes(), id, timeout)
         };
         let read = |_, response: Received| {

@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime};
 use api::Applied;
 use api::limits::CLIENT_ID_TTL;
 use failpoints::InjectedBug;
-use reqwest::header::HeaderValue;
-use reqwest::{RequestBuilder, Url};
+use http::{HeaderValue, Method};
 use tokio::time::{Instant, sleep};
+use url::Url;
 
-use crate::attempt::{Attempt, Failed, Received, classify, command};
+use crate::attempt::{Attempt, Failed, HttpRequest, Received, begin, classify, command};
 use crate::endpoint::{Terms, Tried};
 use crate::error::Error;
 use crate::handle::Client;
@@ -30,7 +30,8 @@ impl Client {
     pub(crate) async fn call(&self, request: &Request<'_>, reads: bool) -> Result<Response, Error> {
         let shared = &*self.shared;
         let body = request.json();
-        let post = |url, key: &str, timeout| command(shared.http.post(url), &body, key, timeout);
+        let post =
+            |url, key: &str, timeout| command(begin(Method::POST, &url), &body, key, timeout);
         let read = |endpoint, received: Received| {
             let attempt = classify(received.status, &received.headers, &received.body);
             match attempt {
@@ -58,7 +59,7 @@ impl Client {
         what: &str,
         reads: bool,
         first: usize,
-        request: impl Fn(Url, &str, Duration) -> RequestBuilder,
+        request: impl Fn(Url, &str, Duration) -> HttpRequest,
         mut read: impl FnMut(usize, Received) -> Result<Result<T, Error>, Failed>,
     ) -> Result<T, Error> {
         let shared = &*self.shared;

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use api::Applied;
 use bytes::{Bytes, BytesMut};
+use http::header::ACCEPT;
+use http::{Method, Response};
+use hyper::body::Incoming;
 use percent_encoding::percent_encode;
-use reqwest::Response;
-use reqwest::header::ACCEPT;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::attempt::{Failed, command, lost, parse_error, transport_failure};
-use crate::endpoint::{Exchange, Terms, Tried};
+use crate::attempt::{Failed, begin, command, lost, parse_error};
+use crate::endpoint::{Exchange, Terms, Tried, next_chunk};
 use crate::error::Error;
 use crate::execute::random_key;
 use crate::handle::Client;
@@ -44,7 +45,7 @@ pub(crate) struct Feed {
 
 struct Connection {
     exchange: Exchange,
-    response: Response,
+    response: Response<Incoming>,
     buffer: BytesMut,
     /// The length of the buffer's start that is known to have no line end.
     searched: usize,
@@ -157,8 +158,9 @@ impl Feed {
 
         shared.settings.trace.step(Step::Asked { endpoint: &self.address(), what: "watch" });
         let timeout = limit.min(shared.attempt_timeout());
-        let request = command(shared.http.get(url), &[], &random_key(), timeout)
-            .header(ACCEPT, "application/x-ndjson, application/problem+json");
+        let accepted = "application/x-ndjson, application/problem+json";
+        let request = begin(Method::GET, &url).header(ACCEPT, accepted);
+        let request = command(request, &[], &random_key(), timeout);
         let terms = Terms { deadline: Instant::now() + limit, ..shared.terms() };
         let (exchange, response) = endpoint.open(request, terms, tried).await?;
         if !response.status().is_success() {
@@ -188,12 +190,11 @@ impl Connection {
             }
 
             // Only silence counts against the address: a healthy proxy breaks off a stream too.
-            let Ok(chunk) = timeout(silence_max, self.response.chunk()).await else {
+            let Ok(chunk) = timeout(silence_max, next_chunk(&mut self.response)).await else {
                 self.exchange.record_failure();
                 return Err(lost(0, "the node sent nothing in time"));
             };
-            let chunk = chunk.map_err(|error| transport_failure(&error))?;
-            self.buffer.extend_from_slice(&chunk.ok_or_else(|| lost(0, "the stream ended"))?);
+            self.buffer.extend_from_slice(&chunk?.ok_or_else(|| lost(0, "the stream ended"))?);
         }
     }
 }

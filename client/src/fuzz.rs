@@ -7,8 +7,8 @@ use api::Applied;
 use api::snapshot::SnapshotRequested;
 use api::status::{GroupStatus, NodeStatus, ReplicaStatus, Status};
 use fuzz::{Taken, Target};
-use reqwest::StatusCode;
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use http::StatusCode;
+use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::attempt::{Attempt, classify, is_unknown_path, parse_error};
 use crate::health::checkup;

@@ -3,7 +3,7 @@
 //! A response that is not in a node's format is an error. The error page of a proxy, for example,
 //! is not reported as "not ready".
 
-use reqwest::{Method, StatusCode};
+use http::{Method, StatusCode};
 
 use crate::attempt::{Received, wrong_status};
 use crate::error::Error;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use api::row::LeaseId;
 use bytes::Bytes;
-use reqwest::Method;
+use http::Method;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::{self, Handle, Runtime};
 use tokio::sync::watch;

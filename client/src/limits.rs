@@ -1,6 +1,6 @@
 //! Reads the configurable limits of the nodes, so that data can be validated before it is sent.
 
-use reqwest::Method;
+use http::Method;
 use serde::Deserialize;
 
 use crate::error::Error;

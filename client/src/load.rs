@@ -11,7 +11,7 @@ use api::row::LeaseId;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use reqwest::Method;
+use http::Method;
 use serde_json::{Value, json};
 
 use crate::entry::millis;

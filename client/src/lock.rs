@@ -29,7 +29,7 @@ use bytes::Bytes;
 use futures::future::{Either, select};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
-use reqwest::Method;
+use http::Method;
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::time::sleep;

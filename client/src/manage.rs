@@ -7,14 +7,14 @@ use api::auth::ADMIN_CODE_HEADER;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use http::{HeaderName, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
-use reqwest::header::HeaderName;
-use reqwest::{Method, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::sleep;
+use url::Url;
 
-use crate::attempt::{Failed, Received, command, parse_error};
+use crate::attempt::{Failed, Received, begin, command, get, parse_error};
 use crate::builder::secret;
 use crate::error::Error;
 use crate::handle::Client;
@@ -124,7 +124,7 @@ impl Client {
     pub(crate) async fn poll_endpoints<T: DeserializeOwned>(&self, path: &[&str]) -> Vec<T> {
         let shared = &*self.shared;
         let requests = shared.endpoints.iter().map(|endpoint| async move {
-            let request = |url| shared.http.get(at(url, path));
+            let request = |url| get(&at(url, path));
             let received = endpoint.send_to_any(request, shared.terms()).await.ok()?;
             json::<T>(&received.body).ok()
         });
@@ -150,7 +150,7 @@ impl Client {
         let json = (!request.body.is_null()).then(|| request.body.to_string());
         let body = json.as_ref().map_or(request.raw, String::as_bytes);
         let build = |endpoint, key: &str, timeout| {
-            let mut attempt = shared.http.request(request.method.clone(), request.url(endpoint));
+            let mut attempt = begin(request.method.clone(), &request.url(endpoint));
             if let Some(code) = request.code {
                 attempt = attempt.header(ADMIN_CODE_HEADER, secret(code));
             }

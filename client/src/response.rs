@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use api::row::LeaseId;
-use reqwest::header::HeaderMap;
+use http::header::HeaderMap;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::ShardId;
+use bytes::Bytes;
 use futures::future::join_all;
+use http::{HeaderMap, Method};
 use parking_lot::Mutex;
-use reqwest::header::HeaderMap;
-use reqwest::{Method, RequestBuilder, Url};
 use tokio::time::Instant;
+use url::Url;
 
-use crate::attempt::{Failed, Received};
+use crate::attempt::{Failed, HttpRequest, Received, begin};
 use crate::endpoint::transport::Transport;
 use crate::endpoint::{Endpoint, Lane, Terms};
 use crate::error::Error;
@@ -31,8 +32,6 @@ type ByEndpoint<T> = std::vec::IntoIter<(String, Result<T, Error>)>;
 /// The state that all clones of a [`Client`](crate::Client) share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// Only builds requests. Each address has its own client, which sends them.
-    pub(crate) http: reqwest::Client,
     pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) settings: Settings,
     /// The endpoint that responded last. A call starts there unless the row's leader is known.
@@ -43,13 +42,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(
-        urls: Vec<Url>,
-        transport: Transport,
-        settings: Settings,
-    ) -> reqwest::Result<Self> {
-        // Since this client never connects, it need not read the system's root certificates.
-        let http = transport.builder().tls_certs_only([]).build()?;
+    pub(crate) fn new(urls: Vec<Url>, transport: Transport, settings: Settings) -> Self {
         let transport = Arc::new(transport);
         let is_only = urls.len() == 1;
         let endpoint = |url| Endpoint::new(url, Arc::clone(&transport), is_only);
@@ -59,7 +52,7 @@ impl Shared {
         let preferred = AtomicUsize::new(rand::random_range(0..endpoints.len()));
         let budget = Mutex::default();
         let leaders = Leaders::among(endpoints.len());
-        Ok(Self { http, endpoints, settings, preferred, leaders, budget })
+        Self { endpoints, settings, preferred, leaders, budget }
     }
 
     pub(crate) fn preferred(&self) -> usize {
@@ -145,7 +138,7 @@ impl Shared {
     /// Opens a connection of `lane` to the preferred endpoint, if that responds by `deadline`.
     pub(crate) async fn connect(&self, lane: Lane, deadline: Instant) {
         let endpoint = self.endpoint(self.preferred());
-        let request = |_url| self.http.get(endpoint.probe_url());
+        let request = |_url| endpoint.probe_request();
         let terms = Terms { lane, deadline, ..self.terms() };
         let _failed = endpoint.send_to_any(request, terms).await;
     }
@@ -158,7 +151,8 @@ impl Shared {
         read: Read<T>,
     ) -> ByEndpoint<T> {
         let at_path = |url: Url| url.join(path).expect("a constant path is valid");
-        self.broadcast(path, |url| self.http.request(method.clone(), at_path(url)), read).await
+        let request = |url| begin(method.clone(), &at_path(url)).body(Bytes::new());
+        self.broadcast(path, request, read).await
     }
 
     /// Sends a request to all endpoints concurrently, without retries. The request must be safe to
@@ -166,7 +160,7 @@ impl Shared {
     pub(crate) async fn broadcast<T>(
         &self,
         what: &str,
-        request: impl Fn(Url) -> RequestBuilder,
+        request: impl Fn(Url) -> HttpRequest,
         read: Read<T>,
     ) -> ByEndpoint<T> {
         let request = &request;

@@ -5,7 +5,7 @@
 //! shows one with at least the [`Goal::index`] of its group.
 
 pub use api::snapshot::{Goal, SnapshotRequested};
-use reqwest::{Method, StatusCode};
+use http::{Method, StatusCode};
 
 use crate::attempt::parse_error;
 use crate::error::Error;

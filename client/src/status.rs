@@ -10,7 +10,7 @@ pub use api::status::{
     NodeStatus, PeerLatency, ReplicaState, ReplicaStatus, SnapshotStatus, Status, StorageStatus,
 };
 
-use reqwest::{Method, StatusCode};
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 

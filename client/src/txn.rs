@@ -25,7 +25,7 @@ use api::row::LeaseId;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use reqwest::Method;
+use http::Method;
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Map, Value, json};
 

@@ -1,8 +1,6 @@
 //! Builds a [`Stream`] from a client's settings.
 
-use tonic::transport::{self as tls, ClientTlsConfig};
-
-use super::{BuildError, Builder, Pem};
+use super::{BuildError, Builder};
 use crate::stream::Stream;
 use crate::stream::connector::Connector;
 
@@ -27,14 +25,7 @@ impl Builder {
             return Err(BuildError::Unverified);
         }
 
-        let mut tls = match &self.ca_pem {
-            Some(pem) => ClientTlsConfig::new().ca_certificate(tls::Certificate::from_pem(pem)),
-            None => ClientTlsConfig::new().with_native_roots(),
-        };
-        if let Some(Pem(pem)) = &self.identity {
-            tls = tls.identity(tls::Identity::from_pem(pem, pem));
-        }
-
+        let tls = self.tls().map_err(BuildError::from_tls)?;
         let connector = Connector::new(urls, tls).map_err(|source| BuildError::Grpc { source })?;
         Ok(Stream::open(connector, self.settings))
     }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::pool::{Lane, Pool};
+use crate::attempt::Failed;
 
 /// For this long, an address that did not respond ranks behind those that responded with an error.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
@@ -50,8 +51,8 @@ impl Address {
     pub(super) fn pool(
         &self,
         lane: Lane,
-        create: impl FnOnce() -> reqwest::Result<Pool>,
-    ) -> reqwest::Result<Arc<Pool>> {
+        create: impl FnOnce() -> Result<Pool, Failed>,
+    ) -> Result<Arc<Pool>, Failed> {
         match self.state.lock().pools.entry(lane) {
             Entry::Occupied(entry) => Ok(Arc::clone(entry.get())),
             Entry::Vacant(entry) => Ok(Arc::clone(entry.insert(Arc::new(create()?)))),

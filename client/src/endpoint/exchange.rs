@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dial::Stage;
+use bytes::Bytes;
 use futures::future::join;
-use reqwest::{Request, Response};
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::CaptureConnection;
 use tokio::time::{Instant, timeout_at};
 
 use super::address::Address;
 use super::pool::{Lane, Pool};
-use crate::attempt::{Failed, Received, lost, transport_failure, unreachable};
+use crate::attempt::{Failed, Received, broken, lost, unreachable};
 
 /// The largest response that the client reads. It fits a page of rows with every byte escaped.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -29,14 +32,21 @@ pub(crate) struct Terms {
 pub(crate) struct Exchange {
     pub(crate) address: Arc<Address>,
     pool: Arc<Pool>,
+    /// The connection that the request has got. Without one, nothing was sent.
+    connection: CaptureConnection,
     terms: Terms,
     sent: Instant,
     is_awaiting_response: bool,
 }
 
 impl Exchange {
-    pub(super) fn new(address: Arc<Address>, pool: Arc<Pool>, terms: Terms) -> Self {
-        Self { address, pool, terms, sent: Instant::now(), is_awaiting_response: false }
+    pub(super) fn new(
+        address: Arc<Address>,
+        pool: Arc<Pool>,
+        connection: CaptureConnection,
+        terms: Terms,
+    ) -> Self {
+        Self { address, pool, connection, terms, sent: Instant::now(), is_awaiting_response: false }
     }
 
     /// Sends the request, and waits for the headers of its response.
@@ -44,14 +54,14 @@ impl Exchange {
     /// Silence does not end the wait while `upload` is pending.
     pub(super) async fn send(
         &mut self,
-        request: Request,
+        request: &Request<Bytes>,
         upload: impl Future<Output = ()>,
-    ) -> Result<Response, Failed> {
+    ) -> Result<Response<Incoming>, Failed> {
         let pool = &self.pool;
         let silence = join(pool.silence(self.terms.silence_max), upload);
 
         self.is_awaiting_response = true;
-        let response = self.wait(pool.http.execute(request), silence).await?;
+        let response = self.wait(pool.send(request), silence).await?;
         self.is_awaiting_response = false;
 
         self.address.record_response();
@@ -64,11 +74,14 @@ impl Exchange {
     }
 
     /// Reads the whole body of the response.
-    pub(crate) async fn receive(&self, mut response: Response) -> Result<Received, Failed> {
+    pub(crate) async fn receive(
+        &self,
+        mut response: Response<Incoming>,
+    ) -> Result<Received, Failed> {
         let started = Instant::now();
         let silence = || self.pool.silence(self.terms.silence_max);
         let mut body = Vec::new();
-        while let Some(chunk) = self.wait(response.chunk(), silence()).await? {
+        while let Some(chunk) = self.wait(next_chunk(&mut response), silence()).await? {
             if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(lost(0, "the response is too large"));
             }
@@ -97,14 +110,14 @@ impl Exchange {
     /// Waits for the next part of the response, until `silence` ends or the deadline passes.
     async fn wait<T>(
         &self,
-        part: impl Future<Output = reqwest::Result<T>>,
+        part: impl Future<Output = Result<T, Failed>>,
         silence: impl Future,
     ) -> Result<T, Failed> {
-        let error = tokio::select! {
+        let failed = tokio::select! {
             biased;
             result = part => match result {
                 Ok(part) => return Ok(part),
-                Err(error) => Some(error),
+                Err(failed) => Some(failed),
             },
             _ = timeout_at(self.terms.deadline, silence) => None,
         };
@@ -116,12 +129,12 @@ impl Exchange {
 
         // The request has been dropped, so a later connection cannot send it.
         let socket = self.address.socket;
-        Err(match error {
-            Some(error) => transport_failure(&error),
-            None if self.pool.has_connected() => {
+        Err(match failed {
+            Some(failed) => failed,
+            None if self.connection.connection_metadata().is_some() => {
                 lost(0, &format!("timed out waiting for {socket}"))
             }
-            None => unreachable(&Stage::Connection.describe(socket, "timed out")),
+            None => unreachable(&self.pool.stage().describe(socket, "timed out")),
         })
     }
 }
@@ -139,4 +152,11 @@ impl Drop for Exchange {
             self.record_failure();
         }
     }
+}
+
+/// Returns the next bytes of a response's body, or `None` at its end.
+pub(crate) async fn next_chunk(response: &mut Response<Incoming>) -> Result<Option<Bytes>, Failed> {
+    let frame = response.body_mut().frame().await.transpose().map_err(|error| broken(&error))?;
+    // Only the last frame, with the trailers, has no data.
+    Ok(frame.and_then(|frame| frame.into_data().ok()))
 }

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dial::tls::{self, ClientConfig};
 use dial::{Host, STAGGER, race};
 use futures::TryFutureExt;
 use parking_lot::Mutex;
-use reqwest::Url;
+use url::Url;
 
 use super::address::Address;
 use crate::attempt::{Failed, unreachable};
@@ -49,6 +50,16 @@ impl Name {
     /// Returns the endpoint as `https://host:port`.
     pub(crate) fn origin(&self) -> String {
         self.url.origin().ascii_serialization()
+    }
+
+    /// Returns the configuration of TLS, unless the endpoint is plain.
+    pub(crate) fn tls(
+        &self,
+        settings: &tls::Settings,
+        protocols: &[&str],
+    ) -> Result<Option<Arc<ClientConfig>>, Failed> {
+        let config = (self.url.scheme() == "https").then(|| settings.config(protocols));
+        config.transpose().map_err(|error| unreachable(&format!("cannot set up TLS: {error}")))
     }
 
     /// Whether every address has lately failed to respond.

@@ -74,8 +74,14 @@ fn terms(silence_max: Duration) -> Terms {
     Terms { lane: Lane::Application, silence_max, deadline }
 }
 
-fn get(url: Url) -> RequestBuilder {
-    Transport::default().builder().tls_certs_only([]).build().unwrap().get(url)
+fn get(url: Url) -> HttpRequest {
+    super::get(&url)
+}
+
+fn trusting_anyone() -> Arc<Transport> {
+    let mut transport = Transport::default();
+    transport.tls.trust_anyone();
+    Arc::new(transport)
 }
 
 async fn status(endpoint: &Endpoint, tried: &mut Tried) -> Result<u16, Failed> {
@@ -138,8 +144,7 @@ async fn resolved(scheme: &str, servers: &[&Server]) -> Endpoint {
     let name = name(url, ports_in_name);
     name.addresses(Duration::from_secs(300)).await.unwrap();
 
-    let transport = Transport { skip_verify: true, ..Transport::default() };
-    Endpoint { name, transport: Arc::new(transport), is_only: true }
+    Endpoint { name, transport: trusting_anyone(), is_only: true }
 }
 
 #[tokio::test]
@@ -158,6 +163,12 @@ async fn a_short_call_tries_to_connect_to_every_address_and_knows_that_it_sent_n
     }
 }
 
+fn short_queue() -> TcpListener {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    socket.listen(1).unwrap()
+}
+
 /// A port that drops the packets of new connections, because its queue is full.
 struct SilentPort {
     port: u16,
@@ -166,9 +177,10 @@ struct SilentPort {
 
 impl SilentPort {
     fn new() -> Self {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let listener = socket.listen(1).unwrap();
+        Self::filling(short_queue())
+    }
+
+    fn filling(listener: TcpListener) -> Self {
         let address = listener.local_addr().unwrap();
 
         let connect = || std::net::TcpStream::connect_timeout(&address, Duration::from_millis(300));
@@ -193,6 +205,48 @@ async fn an_address_that_drops_packets_is_overtaken_and_then_avoided() {
     assert_eq!(live.requests.load(SeqCst), 1);
 }
 
+#[tokio::test]
+async fn an_address_that_has_served_is_overtaken_when_it_needs_a_new_connection() {
+    let first = short_queue();
+    let live = Server::sending(OK).await;
+    let endpoint = endpoint(&[first.local_addr().unwrap().port(), live.port], ports_in_name);
+    // This lane has no timeout for connections, so trying in turn would never end.
+    let terms = Terms { lane: Lane::Probes, ..terms(Duration::from_secs(3_000)) };
+
+    let address = endpoint.name.addresses(Duration::from_secs(300)).await.unwrap().remove(0);
+    let request = get(endpoint.name.url.clone()).unwrap();
+    let served = async { endpoint.connect(address, &request, terms).await?.await };
+    let serve = async {
+        let (mut socket, _) = first.accept().await.unwrap();
+        assert!(socket.read(&mut [0; 4096]).await.unwrap() > 0);
+        socket.write_all(OK.as_bytes()).await.unwrap();
+    };
+    assert!(tokio::join!(served, serve).0.is_ok());
+
+    let _silent = SilentPort::filling(first);
+    endpoint.send(Ok(request), terms, &mut Tried::default()).await.unwrap();
+    assert_eq!(live.requests.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_call_that_ends_during_a_handshake_names_that_stage() {
+    let hung = Server::sending(NOTHING).await;
+    let endpoint = resolved("https", &[&hung]).await;
+    let terms = Terms { lane: Lane::Probes, ..terms(Duration::from_secs(3_000)) };
+
+    let end_the_call = async {
+        while hung.requests.load(SeqCst) == 0 {
+            sleep(Duration::from_millis(1)).await;
+        }
+        tokio::time::pause();
+    };
+    let (result, ()) = tokio::join!(endpoint.send_to_any(get, terms), end_the_call);
+
+    let failed = result.err().unwrap();
+    assert_eq!(failed.trouble, Trouble::Unreachable);
+    assert!(failed.message.contains("the handshake with"), "{}", failed.message);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn addresses_that_connect_at_the_same_time_get_one_request_between_them() {
     const CALLS: usize = 100;
@@ -200,7 +254,7 @@ async fn addresses_that_connect_at_the_same_time_get_one_request_between_them() 
 
     for _ in 0..CALLS {
         let endpoint = resolved("http", &servers.each_ref()).await;
-        let request = get(endpoint.name.url.clone()).build().unwrap();
+        let request = get(endpoint.name.url.clone()).unwrap();
         let connect = |address| endpoint.connect(address, &request, terms(Duration::from_secs(60)));
         let tried = &mut Tried::default();
         endpoint.name.reach(tried, Duration::ZERO, Duration::ZERO, connect).await.unwrap();
@@ -219,9 +273,8 @@ async fn an_error_names_the_endpoint_and_each_address_with_its_stage() {
     let without_tls = Server::sending(OK).await;
     let url =
         format!("https://{}-{}-{}-{}.test", closed_port, silent.port, hung.port, without_tls.port);
-    let transport = Arc::new(Transport { skip_verify: true, ..Transport::default() });
     let name = name(url.parse().unwrap(), ports_in_name);
-    let endpoint = Endpoint { name, transport, is_only: true };
+    let endpoint = Endpoint { name, transport: trusting_anyone(), is_only: true };
 
     let message = status(&endpoint, &mut Tried::default()).await.unwrap_err().message;
 
@@ -256,7 +309,7 @@ async fn concurrent_uploads_share_one_probe() {
     let hung = Server::sending(NOTHING).await;
     let endpoint = resolved("http", &[&hung]).await;
 
-    let upload = |url| get(url).body(vec![0; 100_000]);
+    let upload = |url| get(url).map(|request| request.map(|_| vec![0; 100_000].into()));
     let terms = terms(Duration::from_millis(400));
     join_all((0..UPLOADS).map(|_| endpoint.send_to_any(upload, terms))).await;
     assert!(hung.requests.load(SeqCst) <= UPLOADS + 1);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::row::{LeaseId, Lifetime};
 use bytes::Bytes;
-use reqwest::header::{IF_MATCH, IF_NONE_MATCH};
-use reqwest::{Method, StatusCode};
+use http::header::{IF_MATCH, IF_NONE_MATCH};
+use http::{Method, StatusCode};
 
 use super::{Kv, Updated, parameter};
 use crate::entry::millis;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use reqwest::Method;
+use http::Method;
 
 use super::{Kv, parameter};
 use crate::entry::{Count, Entry};

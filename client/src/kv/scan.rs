@@ -9,7 +9,7 @@ use api::limits::RANGE_ROWS_DEFAULT;
 use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
-use reqwest::Method;
+use http::Method;
 
 use super::{Kv, owned, parameter};
 use crate::entry::{Entry, Listing};

@@ -2,7 +2,7 @@
 
 use api::row::LeaseId;
 use bytes::Bytes;
-use reqwest::Method;
+use http::Method;
 use serde::Deserialize;
 
 use crate::entry::Encoding;

@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dial::Stage;
-use reqwest::Url;
-use tokio::time::timeout;
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Error};
+use dial::tls;
+use http::Uri;
+use hyper_util::rt::TokioIo;
+use tonic::transport::{Channel, Endpoint, Error};
+use tower::service_fn;
+use url::Url;
 
-use crate::attempt::{Failed, unreachable};
-use crate::endpoint::setup::{self, CONNECT_TIMEOUT};
-use crate::endpoint::transport::PING_TIMEOUT;
+use crate::attempt::{Failed, root_cause, unreachable};
+use crate::endpoint::transport::{CONNECT_TIMEOUT, PING_TIMEOUT};
 use crate::endpoint::{Address, Name, Tried};
 
 /// The HTTP/2 receive window of a stream. It fits several responses with large values.
@@ -21,12 +22,12 @@ const WINDOW_BYTES: u32 = 4 << 20;
 /// Only pings reveal a silent node. With their timeout, this leaves time to resend a call.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The timeout of a lookup, and of a connection with its handshakes.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Connector {
-    names: Vec<Name>,
-    tls: ClientTlsConfig,
+    /// The endpoints, each with the settings of its channels.
+    names: Vec<(Name, Endpoint)>,
+    tls: tls::Settings,
     /// The index of the endpoint in use.
     current: usize,
     /// The address of the last connection.
@@ -34,15 +35,12 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Fails if an endpoint cannot be used with `tls`.
-    pub(crate) fn new(urls: Vec<Url>, tls: ClientTlsConfig) -> Result<Self, Error> {
-        for url in &urls {
-            configure(url, SocketAddr::from(([0, 0, 0, 0], 0)), &tls)?;
-        }
-
+    /// Fails if gRPC cannot use one of the URLs.
+    pub(crate) fn new(urls: Vec<Url>, tls: tls::Settings) -> Result<Self, Error> {
         // Start at a random endpoint, so that clients spread over the nodes.
         let current = rand::random_range(0..urls.len());
-        let names = urls.into_iter().map(Name::new).collect();
+        let configured = |url: Url| configure(&url).map(|endpoint| (Name::new(url), endpoint));
+        let names = urls.into_iter().map(configured).collect::<Result<_, _>>()?;
         Ok(Self { names, tls, current, address: None })
     }
 
@@ -52,7 +50,7 @@ impl Connector {
 
     /// Returns the URL of the endpoint in use.
     pub(super) fn endpoint(&self) -> String {
-        format!("{}/", self.name().origin())
+        format!("{}/", self.current().0.origin())
     }
 
     /// Makes the next connection go to another endpoint or address.
@@ -70,7 +68,7 @@ impl Connector {
             Ok(ready(Ok((channel, address))))
         };
         let tried = &mut Tried::default();
-        let reached = self.name().reach(tried, SETUP_TIMEOUT, SETUP_TIMEOUT, connect).await;
+        let reached = self.current().0.reach(tried, LOOKUP_TIMEOUT, CONNECT_TIMEOUT, connect).await;
 
         let (channel, address) = reached?;
         self.address = Some(address);
@@ -78,36 +76,35 @@ impl Connector {
     }
 
     async fn connect_to(&self, socket: SocketAddr) -> Result<Channel, Failed> {
-        let connect = async { configure(&self.name().url, socket, &self.tls)?.connect().await };
-        let failure = match timeout(SETUP_TIMEOUT, connect).await {
-            Ok(Ok(channel)) => return Ok(channel),
-            Ok(Err(error)) => setup::describe(socket, &error),
-            // TCP has a shorter timeout of its own.
-            Err(_) => Stage::Handshake.describe(socket, "timed out"),
-        };
-        Err(unreachable(&failure))
+        let (name, endpoint) = self.current();
+        let config = name.tls(&self.tls, &["h2"])?;
+
+        let connector = service_fn(move |uri: Uri| {
+            let config = config.clone();
+            dial::connect_to(socket, CONNECT_TIMEOUT, async move |tcp| {
+                let host = uri.host().unwrap_or_default();
+                tls::handshake(TokioIo::new(tcp), host, config.as_ref()).await
+            })
+        });
+        let channel = endpoint.connect_with_connector(connector).await;
+        channel.map_err(|error| unreachable(&root_cause(&error)))
     }
 
-    fn name(&self) -> &Name {
+    fn current(&self) -> &(Name, Endpoint) {
         self.names.get(self.current).expect("the index stays below the length")
     }
 }
 
-/// Configures the gRPC transport to the endpoint `url` at one of its addresses.
-fn configure(url: &Url, socket: SocketAddr, tls: &ClientTlsConfig) -> Result<Endpoint, Error> {
+/// Configures the gRPC transport to the endpoint `url`.
+fn configure(url: &Url) -> Result<Endpoint, Error> {
+    // With `https`, tonic would add TLS itself.
+    let plain = Endpoint::from_shared(format!("http://{}", url.authority()))?;
     let named = Endpoint::from_shared(url.origin().ascii_serialization())?;
-    let endpoint = Endpoint::from_shared(format!("{}://{socket}", url.scheme()))?
+    Ok(plain
         .origin(named.uri().clone())
-        .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true);
-    if url.scheme() != "https" {
-        return Ok(endpoint);
-    }
-
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    endpoint.tls_config(tls.clone().domain_name(host))
+        .keep_alive_while_idle(true))
 }

@@ -13,7 +13,7 @@ use api::Applied;
 use api::wire::kv;
 use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::stream_answer::Result as StreamResult;
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use http::header::{AUTHORIZATION, HeaderValue};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;

@@ -59,6 +59,11 @@ pub trait Destination: Send + Sync + Debug {
         None
     }
 
+    /// Returns why the last attempt to connect has failed, unless bytes have moved since.
+    fn dial_error(&self) -> Option<String> {
+        None
+    }
+
     /// Whether compression and hashing may run on other threads. A simulation has only one.
     fn allows_threads(&self) -> bool {
         true
@@ -127,7 +132,8 @@ pub(crate) async fn step<T>(
             Ok(result) => break result,
             Err(_) if Instant::now() < deadline() => {}
             Err(_) => {
-                let message = format!("no progress for {} s", STALL_TIMEOUT.as_secs());
+                let cause = on.dial_error().map(|error| format!(": {error}")).unwrap_or_default();
+                let message = format!("no progress for {} s{cause}", STALL_TIMEOUT.as_secs());
                 break Err(Error::new(ErrorKind::Stalled, message));
             }
         }

@@ -1,11 +1,12 @@
 //! A destination in S3 or a compatible object store.
 
+pub(crate) mod connector;
 pub(crate) mod credentials;
 pub(crate) mod error;
 pub(crate) mod options;
-mod resolver;
+mod route;
 mod tls;
-mod transport;
+pub(crate) mod transport;
 mod upload;
 
 use std::fmt;
@@ -40,7 +41,7 @@ pub(crate) struct Bucket {
 impl Bucket {
     pub(crate) fn new(name: &str, prefix: &str, options: &S3Options) -> Result<Self, Error> {
         let builder = options.builder(name)?;
-        let transport = Transport::new(options.http_client(name)?);
+        let transport = Transport::new(options.connector()?);
         let builder = builder.with_http_connector(transport.clone());
         let checked = builder.clone().with_checksum_algorithm(Checksum::SHA256);
         let checked = checked.build().map_err(explain)?;
@@ -114,6 +115,10 @@ impl Destination for Bucket {
 
     fn active_until(&self) -> Option<Instant> {
         self.transport.active_until()
+    }
+
+    fn dial_error(&self) -> Option<String> {
+        self.transport.dial_error()
     }
 }
 

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
 
 use crate::{Host, STAGGER, race};
 
@@ -14,16 +14,19 @@ use crate::{Host, STAGGER, race};
 pub const AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Why one address has not worked.
-struct Failure {
+#[derive(Debug, thiserror::Error)]
+#[error("{}", stage.describe(*address, error))]
+pub struct Failure {
     address: SocketAddr,
     stage: Stage,
     error: io::Error,
 }
 
 /// The step at which an address has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// The TCP connection.
+    #[default]
     Connection,
     /// What follows before the first request, such as the handshake of TLS.
     Handshake,
@@ -53,8 +56,10 @@ impl Host {
         handshake: impl Fn(TcpStream) -> F,
     ) -> io::Result<T> {
         let addresses = self.addresses(AGE_MAX, timeout).await?;
-        let attempts: Vec<_> =
-            addresses.iter().map(|address| attempt(*address, timeout, &handshake)).collect();
+        let attempt = |address| {
+            connect_to(address, timeout, &handshake).map_ok(move |connection| (address, connection))
+        };
+        let attempts: Vec<_> = addresses.iter().copied().map(attempt).collect();
 
         let mut failures = Vec::new();
         let winner = race(attempts, STAGGER, &mut failures).await;
@@ -64,9 +69,7 @@ impl Host {
     }
 
     fn error(&self, failures: &[Failure]) -> io::Error {
-        let describe =
-            |Failure { address, stage, error }: &Failure| stage.describe(*address, error);
-        let causes: Vec<_> = failures.iter().map(describe).collect();
+        let causes: Vec<_> = failures.iter().map(Failure::to_string).collect();
 
         // `localhost` often has an address without a listener, whose failure explains nothing.
         let progress = |it: &&Failure| (it.stage, it.error.kind() == ErrorKind::TimedOut);
@@ -76,23 +79,26 @@ impl Host {
     }
 }
 
-async fn attempt<T, F: Future<Output = io::Result<T>>>(
+/// Connects to one address, and returns the result of `handshake`, both within `timeout`.
+///
+/// # Errors
+///
+/// The failure names the address and the stage.
+pub async fn connect_to<T, F: Future<Output = io::Result<T>>>(
     address: SocketAddr,
     timeout: Duration,
-    handshake: &impl Fn(TcpStream) -> F,
-) -> Result<(SocketAddr, T), Failure> {
-    let deadline = Instant::now() + timeout;
-    let failed_at = |stage| move |error| Failure { address, stage, error };
-
-    let connect = async {
+    handshake: impl FnOnce(TcpStream) -> F,
+) -> Result<T, Failure> {
+    let mut stage = Stage::Connection;
+    let steps = async {
         let tcp = TcpStream::connect(address).await?;
-        tcp.set_nodelay(true).map(|()| tcp)
-    };
-    let tcp = within(deadline, connect).await.map_err(failed_at(Stage::Connection))?;
-    let connection = within(deadline, handshake(tcp)).await.map_err(failed_at(Stage::Handshake))?;
-    Ok((address, connection))
-}
+        tcp.set_nodelay(true)?;
 
-async fn within<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout_at(deadline, step).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
+        stage = Stage::Handshake;
+        handshake(tcp).await
+    };
+
+    let result = tokio::time::timeout(timeout, steps).await;
+    let result = result.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
+    result.map_err(|error| Failure { address, stage, error })
 }

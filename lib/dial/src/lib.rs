@@ -7,11 +7,14 @@
 mod connect;
 mod host;
 mod hosts;
+mod keep_alive;
 mod race;
 #[cfg(test)]
 mod tests;
+pub mod tls;
 
-pub use connect::{AGE_MAX, Stage};
+pub use connect::{AGE_MAX, Failure, Stage, connect_to};
 pub use host::Host;
 pub use hosts::Hosts;
+pub use keep_alive::{UNACKNOWLEDGED_MAX, keep_alive};
 pub use race::{STAGGER, race};

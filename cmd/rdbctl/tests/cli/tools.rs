@@ -110,3 +110,15 @@ fn long_lists_come_line_by_line() {
     let (_, out, _) = ran(&["range", "c", "-o", "plain", "-e", &servers.endpoints], b"");
     assert_eq!(out.lines().count(), 12_000);
 }
+
+#[test]
+fn a_failed_handshake_with_etcd_is_named_with_its_address() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    let servers = Servers::open(1);
+
+    let etcd = format!("https://{address}");
+    let (code, _, err) = ran(&["import", "--from-etcd", &etcd, "-e", &servers.endpoints], b"");
+    assert!(code != 0 && err.contains(&format!("the handshake with {address} failed")), "{err}");
+}

@@ -6,6 +6,7 @@ use std::error::Error as StdError;
 use std::iter::successors;
 
 use object_store::RetryError;
+use object_store::client::{HttpError, HttpErrorKind};
 
 use crate::{Error, ErrorKind};
 
@@ -16,10 +17,16 @@ pub(super) fn explain(error: object_store::Error) -> Error {
     match response(&error) {
         Some((status, body)) => from_response(status, body),
         None => {
-            let cause = causes(&error).last().unwrap_or(&error);
-            Error::new(ErrorKind::Io, quote(&cause.to_string()))
+            let cause = causes(&error).last().unwrap_or(&error).to_string();
+            Error::new(ErrorKind::Io, if is_dial_error(&error) { cause } else { quote(&cause) })
         }
     }
+}
+
+/// Whether there was no connection. Such an error lists the addresses, and quotes no response.
+fn is_dial_error(error: &object_store::Error) -> bool {
+    let http = causes(error).find_map(|cause| cause.downcast_ref::<HttpError>());
+    http.is_some_and(|http| http.kind() == HttpErrorKind::Connect)
 }
 
 /// Returns the status and the body of the response that caused the error, if one did.

@@ -1,17 +1,18 @@
 //! The settings for reaching S3, and the client that is built from them.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use dial::tls::Settings;
+use hyper_util::client::proxy::matcher::Matcher;
 use object_store::RetryConfig;
 use object_store::aws::AmazonS3Builder;
-use reqwest::Url;
-use reqwest::redirect::Policy;
+use url::Url;
 
-use super::resolver::Resolver;
+use super::connector::Connector;
 use super::tls;
 use crate::{Credentials, Error, Recipient};
 
@@ -20,8 +21,6 @@ pub const SERVER_ENCRYPTIONS: &[&str] = &["AES256", "aws:kms", "aws:kms:dsse"];
 
 /// The region that is used unless another is set. Most compatible stores accept it.
 pub const DEFAULT_REGION: &str = "us-east-1";
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Retries end well before the stall timeout, so that the error names the real cause.
 pub(super) const RETRY_TIME: Duration = Duration::from_secs(20);
@@ -129,38 +128,26 @@ impl S3Options {
         }
     }
 
-    pub(super) fn http_client(&self, bucket: &str) -> Result<reqwest::Client, Error> {
-        #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
-        let _set_already = rustls::crypto::ring::default_provider().install_default();
-
-        let mut builder = reqwest::Client::builder()
-            .user_agent(concat!("rdb/", env!("CARGO_PKG_VERSION")))
-            .http1_only()
-            .redirect(Policy::none())
-            .dns_resolver(Resolver::default())
-            .connect_timeout(CONNECT_TIMEOUT);
-
-        let endpoint = self.endpoint.as_ref();
-        if endpoint.is_some_and(Endpoint::is_loopback) {
-            // Not every resolver knows that the names below `localhost` are loopback too.
-            let loopback = (Ipv4Addr::LOCALHOST, 0).into();
-            builder = builder.no_proxy().resolve(&format!("{bucket}.localhost"), loopback);
-        }
-
+    pub(super) fn connector(&self) -> Result<Connector, Error> {
+        let mut trust = Settings::default();
         if let Some(ca) = &self.ca {
             let in_file = |error: Error| error.during("read the S3 CA", ca.display());
-            builder = builder.tls_backend_preconfigured(tls::trusting(ca).map_err(in_file)?);
-        } else if endpoint.is_some_and(Endpoint::is_plain)
-            && self.credentials != Credentials::Instance
-        {
-            // Nothing uses TLS, so the system need not have root certificates.
-            builder = builder.tls_certs_only([]);
+            trust.verify_with(tls::trusting(ca).map_err(in_file)?);
         }
 
-        builder.build().map_err(|error| {
-            let cause = std::error::Error::source(&error).unwrap_or(&error);
-            Error::invalid(format!("cannot set up TLS for S3: {cause}"))
-        })
+        // If nothing uses TLS, the system need not have root certificates.
+        let endpoint = self.endpoint.as_ref();
+        let needs_tls = !endpoint.is_some_and(Endpoint::is_plain)
+            || self.credentials == Credentials::Instance
+            || self.ca.is_some();
+        let tls = needs_tls.then(|| trust.config(&["http/1.1"])).transpose();
+        let tls =
+            tls.map_err(|error| Error::invalid(format!("cannot set up TLS for S3: {error}")))?;
+
+        let is_loopback = endpoint.is_some_and(Endpoint::is_loopback);
+        let proxies =
+            if is_loopback { Matcher::builder().build_lossy() } else { Matcher::from_env() };
+        Ok(Connector::new(tls, proxies))
     }
 }
 

@@ -8,11 +8,10 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 
 use crate::Error;
 
@@ -22,8 +21,8 @@ struct Verifier {
     chains: rustls_platform_verifier::Verifier,
 }
 
-/// Returns a configuration that trusts the certificates in a PEM file.
-pub(super) fn trusting(file: &Path) -> Result<ClientConfig, Error> {
+/// Returns a verifier that trusts the certificates in a PEM file.
+pub(super) fn trusting(file: &Path) -> Result<Arc<dyn ServerCertVerifier>, Error> {
     let pem = text::read_pem(file).map_err(|error| Error::invalid(error.to_string()))?;
     let trusted: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
@@ -32,14 +31,11 @@ pub(super) fn trusting(file: &Path) -> Result<ClientConfig, Error> {
         return Err(Error::invalid("the file has no PEM certificate"));
     }
 
-    let provider = Arc::clone(CryptoProvider::get_default().expect("the caller has installed one"));
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder = builder.with_safe_default_protocol_versions().expect("ring has these versions");
+    let provider = dial::tls::provider();
     let chains =
         rustls_platform_verifier::Verifier::new_with_extra_roots(trusted.clone(), provider)
             .map_err(|error| Error::invalid(error.to_string()))?;
-    let verifier = Arc::new(Verifier { trusted, chains });
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+    Ok(Arc::new(Verifier { trusted, chains }))
 }
 
 /// Checks the dates and the name of a certificate that needs no issuer.
@@ -117,8 +113,7 @@ mod tests {
     #[test]
     fn a_self_signed_ca_serves_only_if_it_is_trusted_current_and_has_the_name() {
         let own = self_signed_ca();
-        #[expect(deprecated, reason = "the product uses ring too")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = dial::tls::provider();
         let chains =
             rustls_platform_verifier::Verifier::new_with_extra_roots([own.clone()], provider);
         let verifier = Verifier { trusted: vec![own.clone()], chains: chains.unwrap() };

@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper_util::client::proxy::matcher::Matcher;
+use object_store::client::{HttpRequestBody, HttpService};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, advance, pause, resume, sleep};
 
 use super::*;
+use crate::s3::connector::Connector;
+use crate::s3::transport::Transport;
 use crate::store::put;
 use crate::{Credentials, Error, ErrorKind, Location, S3Options, STALL_TIMEOUT};
 
@@ -24,12 +28,16 @@ async fn bucket(options: S3Options) -> (Arc<dyn Destination>, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let host = if options.virtual_hosted { "localhost" } else { "127.0.0.1" };
     let endpoint = format!("http://{host}:{}", listener.local_addr().unwrap().port());
+    (connect(&endpoint, options), listener)
+}
+
+fn connect(endpoint: &str, options: S3Options) -> Arc<dyn Destination> {
     let keys = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&keys, "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret").unwrap();
 
     let credentials = Credentials::File(keys.path().into());
     let options = S3Options { endpoint: endpoint.parse().ok(), credentials, ..options };
-    ("s3://bucket/prod".parse::<Location>().unwrap().connect(&options).unwrap(), listener)
+    "s3://bucket/prod".parse::<Location>().unwrap().connect(&options).unwrap()
 }
 
 async fn receive(listener: &TcpListener) -> (BufReader<TcpStream>, String, usize) {
@@ -149,4 +157,40 @@ async fn a_response_may_outlast_the_stall_timeout_until_it_stops() {
         () = trickle => panic!("the stall was not noticed"),
     }
     assert!(started.elapsed() > 3 * STALL_TIMEOUT);
+}
+
+#[tokio::test]
+async fn an_upload_without_a_connection_names_the_address_and_the_stage() {
+    let never_accepting = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = never_accepting.local_addr().unwrap();
+    let ca = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&ca, rcgen::generate_simple_self_signed([]).unwrap().cert.pem()).unwrap();
+    let options = S3Options { ca: Some(ca.path().into()), ..S3Options::default() };
+    let to = connect(&format!("https://{address}"), options);
+
+    pause();
+    let error = put(&*to, "file", Bytes::new()).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("cannot reach {address}: the ")), "{error}");
+    assert!(error.ends_with(&format!("{address} failed: timed out")), "{error}");
+}
+
+#[tokio::test]
+async fn a_proxy_forwards_plain_requests_and_tunnels_the_others() {
+    for (url, expected) in [
+        ("http://store.test/bucket", "get http://store.test/bucket http/1.1"),
+        ("https://store.test/bucket", "connect store.test:443 http/1.1"),
+    ] {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy_url = format!("http://user:password@{}", proxy.local_addr().unwrap());
+        let connector = Connector::new(None, Matcher::builder().all(proxy_url).build_lossy());
+        let transport = Transport::new(connector);
+
+        let request = http::Request::get(url).body(HttpRequestBody::empty()).unwrap();
+        let (_, head, _) = tokio::select! {
+            received = receive(&proxy) => received,
+            result = transport.call(request) => panic!("{result:?}"),
+        };
+        assert!(head.starts_with(expected), "{head}");
+        assert!(head.contains("proxy-authorization: basic "), "{head}");
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::ready;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +16,13 @@ use api::wire::etcd::{
 };
 use client::LeaseId;
 use dial::Host;
+use dial::tls::{self, ClientConfig};
 use futures::stream;
 use hyper_util::rt::TokioIo;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
 use tower::service_fn;
 
@@ -67,7 +67,7 @@ impl EtcdConnection {
     ) -> Result<Self, CommandError> {
         let connection = Self {
             url: url.to_owned(),
-            channel: channel(&endpoint(url, flags)?, timeout),
+            channel: channel(url, flags, timeout)?,
             timeout,
             credentials: credentials(flags)?,
             token: watch::Sender::new(None),
@@ -201,55 +201,64 @@ fn seconds(ttl: i64) -> Duration {
     Duration::from_secs(ttl.try_into().unwrap_or(0))
 }
 
-/// Returns a channel that connects when it is used. tonic adds TLS to each connection.
-fn channel(endpoint: &Endpoint, timeout: Duration) -> Channel {
-    let uri = endpoint.uri();
-    let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
-    let port = uri.port_u16().unwrap_or(default_port);
-    let host = Arc::new(Host::new(&format!("{}:{port}", uri.host().unwrap_or_default())));
-
-    // The dial ends before its request does, so that its error is the one that is shown.
-    let timeout = timeout.mul_f64(0.8);
-    endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-        let host = Arc::clone(&host);
-        async move { host.connect(timeout, |tcp| ready(Ok(TokioIo::new(tcp)))).await }
-    }))
-}
-
-fn endpoint(url: &str, flags: &EtcdFlags) -> Result<Endpoint, CommandError> {
-    let is_tls = url.starts_with("https://");
-    let is_valid = (is_tls || url.starts_with("http://")) && !url.contains([',', '@']);
-    let endpoint = Endpoint::from_shared(url.to_owned()).ok().filter(|_| is_valid);
-    let endpoint = endpoint.ok_or_else(|| {
+/// Returns a channel that connects when it is used.
+fn channel(url: &str, flags: &EtcdFlags, timeout: Duration) -> Result<Channel, CommandError> {
+    let endpoint = endpoint(url).ok_or_else(|| {
         let hint = "give the URL of one member without a user, such as https://etcd1:2379";
         usage("the URL of --from-etcd is invalid".to_owned(), hint)
     })?;
+    let config = tls_config(url, flags)?;
 
-    if !is_tls {
+    let name = endpoint.uri().host().unwrap_or_default().to_owned();
+    let port = endpoint.uri().port_u16().unwrap_or(if config.is_some() { 443 } else { 80 });
+    let host = Arc::new(Host::new(&format!("{name}:{port}")));
+
+    // The dial ends before its request does, so that its error is the one that is shown.
+    let timeout = timeout.mul_f64(0.8);
+    Ok(endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
+        let host = Arc::clone(&host);
+        let name = name.clone();
+        let config = config.clone();
+        async move {
+            let handshake = |tcp| tls::handshake(TokioIo::new(tcp), &name, config.as_ref());
+            host.connect(timeout, handshake).await
+        }
+    })))
+}
+
+/// Returns `None` unless `url` names one member.
+fn endpoint(url: &str) -> Option<Endpoint> {
+    let address = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
+    if address.contains([',', '@']) {
+        return None;
+    }
+
+    // With `https`, tonic would add TLS itself.
+    let plain = Endpoint::from_shared(format!("http://{address}")).ok()?;
+    Some(plain.origin(url.parse().ok()?))
+}
+
+/// Returns the configuration of TLS, unless the URL is plain.
+fn tls_config(url: &str, flags: &EtcdFlags) -> Result<Option<Arc<ClientConfig>>, CommandError> {
+    if !url.starts_with("https://") {
         if flags.etcd_cacert.is_some() || flags.etcd_cert.is_some() {
             let message = format!("{url} has no TLS, so it cannot use certificates");
             return Err(usage(message, "use https://, or remove --etcd-cacert and --etcd-cert"));
         }
-        return Ok(endpoint);
+        return Ok(None);
     }
 
     let hint = "--etcd-cacert, --etcd-cert and --etcd-key take the PEM files that etcdctl takes";
-    #[expect(deprecated, reason = "rdb uses ring; the root Cargo.toml says why")]
-    let _set_already = rustls::crypto::ring::default_provider().install_default();
-    let mut tls = match &flags.etcd_cacert {
-        Some(ca) => {
-            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read_pem(ca, hint)?))
-        }
-        None => ClientTlsConfig::new().with_native_roots(),
-    };
-    if let (Some(cert), Some(key)) = (&flags.etcd_cert, &flags.etcd_key) {
-        tls = tls.identity(Identity::from_pem(read_pem(cert, hint)?, read_pem(key, hint)?));
+    let unusable = |error: &dyn Error| usage(format!("cannot set up TLS for {url}: {error}"), hint);
+    let mut settings = tls::Settings::default();
+    if let Some(ca) = &flags.etcd_cacert {
+        settings.trust_only(read_pem(ca, hint)?.as_bytes()).map_err(|error| unusable(&error))?;
     }
-
-    endpoint.tls_config(tls).map_err(|error| {
-        let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        usage(format!("cannot set up TLS for {url}: {cause}"), hint)
-    })
+    if let (Some(cert), Some(key)) = (&flags.etcd_cert, &flags.etcd_key) {
+        let pem = format!("{}\n{}", read_pem(cert, hint)?, read_pem(key, hint)?);
+        settings.present(pem.as_bytes()).map_err(|error| unusable(&error))?;
+    }
+    settings.config(&["h2"]).map(Some).map_err(|error| unusable(&error))
 }
 
 fn credentials(flags: &EtcdFlags) -> Result<Option<AuthenticateRequest>, CommandError> {
