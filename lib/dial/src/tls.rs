@@ -46,8 +46,8 @@ pub enum SettingsError {
     /// The client's certificate or key is missing, or is not valid PEM.
     #[error("the client's certificate and key cannot be read as PEM: {0}")]
     BadIdentity(pem::Error),
-    /// The client's key is of an unknown kind, or belongs to another certificate.
-    #[error("the client's key cannot be used with its certificate: {0}")]
+    /// The client's certificate or key is of an unknown kind, or they do not belong together.
+    #[error("the client's certificate and key cannot be used: {0}")]
     WrongKey(rustls::Error),
 }
 
@@ -76,21 +76,27 @@ impl Settings {
         self.verifier = Some(verifier);
     }
 
-    /// Presents the certificate in `pem`, which also has its key.
+    /// Presents the certificate in `pem`, with the key in `pem` that belongs to it.
     ///
     /// # Errors
     ///
-    /// Fails unless `pem` has a certificate and the key that belongs to it.
+    /// Fails unless `pem` has both.
     pub fn present(&mut self, pem: &[u8]) -> Result<(), SettingsError> {
-        let key = PrivateKeyDer::from_pem_slice(pem).map_err(SettingsError::BadIdentity)?;
         let chain = certificates(pem).map_err(SettingsError::BadIdentity)?;
-        if chain.is_empty() {
-            return Err(SettingsError::BadIdentity(pem::Error::NoItemsFound));
-        }
 
-        let identity = CertifiedKey::from_der(chain, key, &provider());
-        self.identity = Some(Arc::new(identity.map_err(SettingsError::WrongKey)?));
-        Ok(())
+        // A file may still hold the key of an earlier certificate.
+        let mut error = SettingsError::BadIdentity(pem::Error::NoItemsFound);
+        for key in PrivateKeyDer::pem_slice_iter(pem).filter(|_| !chain.is_empty()) {
+            let key = key.map_err(SettingsError::BadIdentity)?;
+            match CertifiedKey::from_der(chain.clone(), key, &provider()) {
+                Ok(identity) => {
+                    self.identity = Some(Arc::new(identity));
+                    return Ok(());
+                }
+                Err(cause) => error = SettingsError::WrongKey(cause),
+            }
+        }
+        Err(error)
     }
 
     /// Returns a configuration that offers `protocols`, such as `h2`.
@@ -121,7 +127,7 @@ impl Settings {
 ///
 /// # Errors
 ///
-/// Fails if the handshake does.
+/// Fails if the handshake does, or if the server lacks HTTP/2 and nothing else was offered.
 pub async fn handshake<T: Read + Write + Unpin>(
     connection: T,
     host: &str,
@@ -132,6 +138,9 @@ pub async fn handshake<T: Read + Write + Unpin>(
 
     let connector = TlsConnector::from(Arc::clone(config));
     let stream = connector.connect(name.to_owned(), TokioIo::new(connection)).await?;
+    if config.alpn_protocols == [b"h2"] && stream.get_ref().1.alpn_protocol().is_none() {
+        return Err(io::Error::other("the server does not speak HTTP/2"));
+    }
     Ok(Stream::Https(TokioIo::new(stream)))
 }
 

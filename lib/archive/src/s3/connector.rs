@@ -44,9 +44,17 @@ impl Connector {
     async fn connect(self, target: Uri) -> io::Result<Route> {
         let proxy = self.proxies.intercept(&target);
         let first_hop = proxy.as_ref().map_or(&target, Intercept::uri);
+        if first_hop.scheme_str().is_some_and(|scheme| scheme.starts_with("socks")) {
+            return Err(io::Error::other("the environment names a SOCKS proxy; use an HTTP proxy"));
+        }
 
         let handshake = |tcp| self.handshake(tcp, proxy.as_ref(), &target);
-        self.hosts.get(&host_and_port(first_hop)).connect(CONNECT_TIMEOUT, handshake).await
+        let host = self.hosts.get(&host_and_port(first_hop));
+        let route = host.connect(CONNECT_TIMEOUT, handshake).await;
+        route.map_err(|error| match proxy {
+            Some(_) => io::Error::other(format!("{} via a proxy: {error}", host_and_port(&target))),
+            None => error,
+        })
     }
 
     async fn handshake(
