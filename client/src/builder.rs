@@ -98,8 +98,8 @@ pub enum BuildError {
         /// The underlying error.
         source: tonic::transport::Error,
     },
-    /// The client's private key is of an unknown kind, or belongs to another certificate.
-    #[error("the client's key cannot be used with its certificate: {source}")]
+    /// The client's certificate or key is of an unknown kind, or they do not belong together.
+    #[error("the client's certificate and key cannot be used: {source}")]
     Http {
         /// The underlying error.
         source: Box<dyn Error + Send + Sync>,
@@ -129,8 +129,8 @@ impl Builder {
     /// Sets the URLs of the nodes or the proxy, each as `https://host:port`.
     ///
     /// One endpoint is enough, because any node serves any request. A call fails over between all
-    /// addresses of all endpoints. Use `http://` for a node that serves plain HTTP. A path or a
-    /// user in the URL is ignored.
+    /// addresses of all endpoints. Use `http://` for a node that serves plain HTTP. A path in the
+    /// URL is ignored.
     #[must_use]
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.endpoints = endpoints.into_iter().map(Into::into).collect();
@@ -242,11 +242,10 @@ impl Builder {
 
     fn tls(&self) -> Result<tls::Settings, SettingsError> {
         let mut tls = tls::Settings::default();
-        if let Some(pem) = &self.ca_pem {
-            tls.trust_only(pem)?;
-        }
         if self.skip_verify {
             tls.trust_anyone();
+        } else if let Some(pem) = &self.ca_pem {
+            tls.trust_only(pem)?;
         }
         if let Some(Pem(pem)) = &self.identity {
             tls.present(pem)?;
@@ -266,11 +265,12 @@ pub(crate) fn secret(text: &str) -> HeaderValue {
 
 fn command_url(endpoint: &str) -> Result<Url, BuildError> {
     let bad = || BuildError::BadEndpoint { endpoint: endpoint.to_owned() };
-    let url = Url::parse(endpoint).map_err(|_| bad())?;
+    let mut url = Url::parse(endpoint).map_err(|_| bad())?;
     if !matches!(url.scheme(), "http" | "https") || !url.has_host() {
         return Err(bad());
     }
-    Url::parse(&format!("{}/command", url.origin().ascii_serialization())).map_err(|_| bad())
+    url.set_path("/command");
+    Ok(url)
 }
 
 #[cfg(test)]
@@ -292,6 +292,21 @@ mod tests {
         assert!(matches!(bad_identity.build(), Err(BuildError::BadIdentity { .. })));
         let zero = Client::builder().endpoints(["https://a"]).timeout(Duration::ZERO).build();
         assert!(matches!(zero, Err(BuildError::ZeroTimeout { name: "timeout" })));
+    }
+
+    #[test]
+    fn the_key_that_belongs_to_the_certificate_is_used_wherever_it_stands() {
+        let [own, old] = ["own", "old"].map(|name| {
+            let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+            (made.cert.pem(), made.signing_key.serialize_pem())
+        });
+        let builds = |keys: &[&str]| {
+            let builder = Client::builder().endpoints(["https://a"]);
+            builder.identity_pem(&own.0, keys.concat()).build().is_ok()
+        };
+
+        assert!(builds(&[&old.1, &own.1]) && builds(&[&own.1, &old.1]));
+        assert!(!builds(&[&old.1]));
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub use api::schedule::{Backups, NodeBackups, StoredBackup};
 use bytes::Bytes;
 use http::Method;
 
+use crate::endpoint::Lane;
 use crate::error::Error;
 use crate::handle::Client;
 use crate::manage::RestRequest;
@@ -62,8 +63,11 @@ impl Client {
             [spool.group.into(), spool.node, offset].map(|number| number.to_string());
         let query = &[("group", &*group), ("node", &node), ("offset", &offset)];
         let path = ["backups", &id.to_string()];
+
+        // The node responds once it has the frames, which may come over a slow link.
+        let patient = Self { lane: Lane::Transfers, ..self.clone() };
         let frames =
-            self.send(RestRequest { query, ..RestRequest::new("frames", Method::GET, &path) });
+            patient.send(RestRequest { query, ..RestRequest::new("frames", Method::GET, &path) });
         frames.await.map(Bytes::from)
     }
 

@@ -17,12 +17,15 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::FutureExt;
 use http::header::{ACCEPT, AUTHORIZATION};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::connect::capture_connection;
+use percent_encoding::percent_decode_str;
 use tokio::time::{Instant, sleep};
 use url::Url;
 
@@ -33,6 +36,7 @@ pub(crate) use self::pool::Lane;
 use self::pool::Pool;
 use self::transport::{CONNECT_TIMEOUT, Transport};
 use crate::attempt::{Failed, HttpRequest, Received, get, unsendable};
+use crate::builder::secret;
 use crate::retry::Trouble;
 
 /// The `Accept` header. It requests errors as problem documents, which include the error code.
@@ -47,13 +51,16 @@ const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 pub(crate) struct Endpoint {
     pub(crate) name: Name,
     transport: Arc<Transport>,
+    /// The user and password in the URL, for a proxy that asks for them, or else the token.
+    authorization: Option<HeaderValue>,
     /// Whether the client has no other endpoint.
     is_only: bool,
 }
 
 impl Endpoint {
-    pub(crate) fn new(url: Url, transport: Arc<Transport>, is_only: bool) -> Self {
-        Self { name: Name::new(url), transport, is_only }
+    pub(crate) fn new(mut url: Url, transport: Arc<Transport>, is_only: bool) -> Self {
+        let authorization = take_user(&mut url).or_else(|| transport.bearer.clone());
+        Self { name: Name::new(url), transport, authorization, is_only }
     }
 
     /// Sends a request, and reads the whole response.
@@ -104,8 +111,8 @@ impl Endpoint {
     fn complete(&self, request: HttpRequest) -> Result<Request<Bytes>, Failed> {
         let mut request = request.map_err(|error| unsendable(&error))?;
         request.headers_mut().entry(ACCEPT).or_insert(ACCEPTED);
-        if let Some(bearer) = &self.transport.bearer {
-            request.headers_mut().insert(AUTHORIZATION, bearer.clone());
+        if let Some(authorization) = &self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, authorization.clone());
         }
         Ok(request)
     }
@@ -120,7 +127,8 @@ impl Endpoint {
         request: &Request<Bytes>,
         terms: Terms,
     ) -> Result<impl Future<Output = Result<(Exchange, Response<Incoming>), Failed>>, Failed> {
-        let lane = if is_large(request) { Lane::Uploads } else { terms.lane };
+        let lane = if is_large(request) { Lane::Transfers } else { terms.lane };
+        let terms = Terms { lane, ..terms };
         let pool = self.pool(&address, lane)?;
         let mut request = request.clone();
         let connection = capture_connection(&mut request);
@@ -149,7 +157,7 @@ impl Endpoint {
     ) -> Result<(Exchange, Response<Incoming>), Failed> {
         let address = Arc::clone(&exchange.address);
         let upload = async {
-            if is_large(&request) {
+            if terms.lane == Lane::Transfers {
                 self.while_alive(&address, terms.silence_max).await;
             }
         };
@@ -198,6 +206,15 @@ impl Endpoint {
         }
         is_answered
     }
+}
+
+/// Removes the user and the password from a URL, and returns them as a header.
+fn take_user(url: &mut Url) -> Option<HeaderValue> {
+    let user = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+    url.set_username("").and(url.set_password(None)).ok().filter(|()| user != ":")?;
+
+    let decoded: Vec<u8> = percent_decode_str(&user).collect();
+    Some(secret(&format!("Basic {}", STANDARD.encode(decoded))))
 }
 
 fn is_large(request: &Request<Bytes>) -> bool {

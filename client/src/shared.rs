@@ -14,7 +14,7 @@ use url::Url;
 
 use crate::attempt::{Failed, HttpRequest, Received, begin};
 use crate::endpoint::transport::Transport;
-use crate::endpoint::{Endpoint, Lane, Terms};
+use crate::endpoint::{Endpoint, Lane, Name, Terms};
 use crate::error::Error;
 use crate::leaders::Leaders;
 use crate::request::Payload;
@@ -109,16 +109,20 @@ impl Shared {
         self.endpoints.get(index).expect("an index comes from this list")
     }
 
-    /// Returns the index of the endpoint after this one.
+    /// Returns the endpoint for a retry: the next one that has not just let a request time out.
     pub(crate) fn after(&self, index: usize) -> usize {
-        (index + 1) % self.endpoints.len()
+        self.first_from((index + 1) % self.endpoints.len(), |name| !name.is_hung())
     }
 
-    /// Returns the first endpoint from `start` on that has not lately failed to respond, or
-    /// `start` if all have.
+    /// Returns the first endpoint from `start` on that has not lately failed to respond.
     pub(crate) fn skip_silent(&self, start: usize) -> usize {
+        self.first_from(start, |name| !name.is_avoided())
+    }
+
+    /// Returns the first endpoint from `start` on that `will_do`, or `start` if none will.
+    fn first_from(&self, start: usize, will_do: impl Fn(&Name) -> bool) -> usize {
         let mut indexes = (start..self.endpoints.len()).chain(0..start);
-        indexes.find(|index| !self.endpoint(*index).name.is_avoided()).unwrap_or(start)
+        indexes.find(|index| will_do(&self.endpoint(*index).name)).unwrap_or(start)
     }
 
     /// Returns how long an attempt may be silent.

@@ -15,6 +15,9 @@ use crate::attempt::Failed;
 /// For this long, an address that did not respond ranks behind those that responded with an error.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
+/// For this long, retries pass over an address that has let a request time out.
+const HUNG_FOR: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 pub(crate) struct Address {
     pub(crate) socket: SocketAddr,
@@ -27,6 +30,7 @@ pub(crate) struct Address {
 #[derive(Debug, Default)]
 struct State {
     rank: Option<Instant>,
+    hung_at: Option<Instant>,
     /// For how long cancelled requests have waited since the last response.
     unanswered_for: Duration,
     cancelled_at: Option<Instant>,
@@ -45,6 +49,15 @@ impl Address {
 
     pub(super) fn is_avoided(&self) -> bool {
         self.rank().is_some_and(|rank| rank > Instant::now())
+    }
+
+    /// Whether another attempt would probably cost a timeout. A refusal costs nothing.
+    pub(super) fn is_hung(&self) -> bool {
+        self.state.lock().hung_at.is_some_and(|at| at.elapsed() < HUNG_FOR)
+    }
+
+    pub(super) fn record_timeout(&self) {
+        self.state.lock().hung_at = Some(Instant::now());
     }
 
     /// Returns the lane's pool, and creates it if there is none.
@@ -87,6 +100,7 @@ impl Address {
     pub(super) fn record_response(&self) {
         let mut state = self.state.lock();
         state.rank = state.rank.map(|rank| rank.min(Instant::now()));
+        state.hung_at = None;
         state.unanswered_for = Duration::ZERO;
     }
 

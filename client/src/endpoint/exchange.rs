@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::address::Address;
 use super::pool::{Lane, Pool};
+use super::transport::CONNECT_TIMEOUT;
 use crate::attempt::{Failed, Received, broken, lost, unreachable};
 
 /// The largest response that the client reads. It fits a page of rows with every byte escaped.
@@ -125,6 +126,9 @@ impl Exchange {
         // The deadline may have cut the wait short, and then counts like a cancellation.
         if Instant::now() < self.terms.deadline {
             self.record_failure();
+            if failed.is_none() || self.sent.elapsed() >= CONNECT_TIMEOUT {
+                self.address.record_timeout();
+            }
         }
 
         // The request has been dropped, so a later connection cannot send it.

@@ -68,6 +68,12 @@ impl Name {
         !addresses.is_empty() && addresses.iter().all(|address| address.is_avoided())
     }
 
+    /// Whether every address has lately let a request time out.
+    pub(crate) fn is_hung(&self) -> bool {
+        let addresses = self.addresses.lock();
+        !addresses.is_empty() && addresses.iter().all(|address| address.is_hung())
+    }
+
     /// Connects to the best address, and beside it to the next ones while it is slow or fails.
     ///
     /// The best address is one that this call has tried least often, and whose last failure is

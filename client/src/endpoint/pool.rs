@@ -27,8 +27,9 @@ const RESENDS_MAX: u32 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     Application,
-    /// Large requests, behind which other requests and pings would wait on a slow link.
-    Uploads,
+    /// Large requests and the frames of backups, which take long on a slow link. Other requests
+    /// and pings would wait behind them.
+    Transfers,
     /// The requests that check whether an address is alive during an upload.
     Probes,
     /// The renewals of leases, which must not wait behind the application's data.

@@ -66,7 +66,12 @@ fn name(url: Url, resolver: Resolver) -> Name {
 fn endpoint(ports: &[u16], resolver: Resolver) -> Endpoint {
     let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
     let url = format!("http://{}.test", ports.join("-")).parse().unwrap();
-    Endpoint { name: name(url, resolver), transport: Arc::default(), is_only: true }
+    Endpoint {
+        name: name(url, resolver),
+        transport: Arc::default(),
+        authorization: None,
+        is_only: true,
+    }
 }
 
 fn terms(silence_max: Duration) -> Terms {
@@ -144,7 +149,7 @@ async fn resolved(scheme: &str, servers: &[&Server]) -> Endpoint {
     let name = name(url, ports_in_name);
     name.addresses(Duration::from_secs(300)).await.unwrap();
 
-    Endpoint { name, transport: trusting_anyone(), is_only: true }
+    Endpoint { name, transport: trusting_anyone(), authorization: None, is_only: true }
 }
 
 #[tokio::test]
@@ -274,7 +279,8 @@ async fn an_error_names_the_endpoint_and_each_address_with_its_stage() {
     let url =
         format!("https://{}-{}-{}-{}.test", closed_port, silent.port, hung.port, without_tls.port);
     let name = name(url.parse().unwrap(), ports_in_name);
-    let endpoint = Endpoint { name, transport: trusting_anyone(), is_only: true };
+    let endpoint =
+        Endpoint { name, transport: trusting_anyone(), authorization: None, is_only: true };
 
     let message = status(&endpoint, &mut Tried::default()).await.unwrap_err().message;
 
@@ -356,4 +362,12 @@ async fn the_last_addresses_stay_in_use_while_lookups_fail() {
         tokio::time::resume();
     }
     panic!("the name was not looked up again");
+}
+
+#[test]
+fn a_user_in_the_url_becomes_a_header() {
+    let endpoint = Endpoint::new("http://u:p%40@a/".parse().unwrap(), Arc::default(), true);
+    let request = endpoint.complete(get(endpoint.name.url.clone())).unwrap();
+    assert_eq!(request.uri(), "http://a/");
+    assert_eq!(request.headers()[AUTHORIZATION], "Basic dTpwQA==");
 }

@@ -31,7 +31,7 @@ pub(crate) struct Transport {
 
 impl Lane {
     pub(super) fn http(self) -> Builder {
-        let ping_timeout = if self == Self::Uploads { UPLOAD_PING_TIMEOUT } else { PING_TIMEOUT };
+        let ping_timeout = if self == Self::Transfers { UPLOAD_PING_TIMEOUT } else { PING_TIMEOUT };
 
         let mut http = Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
@@ -50,6 +50,6 @@ impl Lane {
 
     /// Probes cannot reveal that only an upload's connection has died, but the kernel can.
     pub(super) fn unacknowledged_max(self) -> Duration {
-        if self == Self::Uploads { PING_TIMEOUT } else { dial::UNACKNOWLEDGED_MAX }
+        if self == Self::Transfers { PING_TIMEOUT } else { dial::UNACKNOWLEDGED_MAX }
     }
 }

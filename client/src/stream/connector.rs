@@ -98,7 +98,7 @@ impl Connector {
 /// Configures the gRPC transport to the endpoint `url`.
 fn configure(url: &Url) -> Result<Endpoint, Error> {
     // With `https`, tonic would add TLS itself.
-    let plain = Endpoint::from_shared(format!("http://{}", url.authority()))?;
+    let plain = Endpoint::from_shared(format!("http://{}", url.host_str().unwrap_or_default()))?;
     let named = Endpoint::from_shared(url.origin().ascii_serialization())?;
     Ok(plain
         .origin(named.uri().clone())
