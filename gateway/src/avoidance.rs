@@ -19,7 +19,7 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// The last period for which one node was avoided.
 #[derive(Debug, Default)]
 pub(crate) struct Avoidance {
-    pub(crate) period: Duration,
+    period: Duration,
     until: Option<Instant>,
 }
 

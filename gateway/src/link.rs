@@ -139,10 +139,9 @@ impl NodeLink {
         time_ms.checked_add(at.elapsed().as_millis().try_into().ok()?)
     }
 
-    /// Returns the current period, if the node has recently failed or delayed requests.
-    pub(crate) fn avoided_for(&self) -> Option<Duration> {
-        let avoidance = self.avoidance.lock();
-        avoidance.is_active().then_some(avoidance.period)
+    /// Whether the node has recently failed or delayed requests.
+    pub(crate) fn is_avoided(&self) -> bool {
+        self.avoidance.lock().is_active()
     }
 
     /// Prefers other nodes for a while, whatever this one's checks say.

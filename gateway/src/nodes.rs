@@ -102,16 +102,26 @@ impl Nodes {
         self.links.read().iter().any(|kept| kept.link.health() == Some(Health::Serving))
     }
 
+    /// Whether a node other than this one serves all requests.
+    pub(crate) fn another_serves(&self, link: &NodeLink) -> bool {
+        let links = self.links.read();
+        let mut others = links.iter().filter(|kept| kept.link.node != link.node);
+        others.any(|kept| kept.link.health() == Some(Health::Serving))
+    }
+
     /// Returns the first of the healthiest connected nodes from `index` on. Without a majority no
-    /// node is healthy, and stale reads must still get through. Equally healthy nodes are ordered
-    /// by their periods of avoidance, so if all are equally slow, the order is the usual one.
+    /// node is healthy, and stale reads must still get through. Among equally healthy nodes, the
+    /// avoided ones come last, unless most nodes are avoided (HEAL-3).
     pub(crate) fn from(&self, index: usize) -> Option<(usize, Arc<NodeLink>)> {
         let links = self.links.read();
         let count = links.len();
+        let avoided = links.iter().filter(|kept| kept.link.is_avoided()).count();
+        let are_few_avoided = 2 * avoided <= count;
+
         let in_turn = (index..index + count).map(|index| index % count);
         let in_turn = in_turn.filter_map(|index| Some((index, &links.get(index)?.link)));
         let ranked = in_turn.filter_map(|(index, link)| {
-            let rank = (link.health()?, link.avoided_for());
+            let rank = (link.health()?, are_few_avoided && link.is_avoided());
             Some((rank, index, link))
         });
         let (_, index, link) = ranked.min_by_key(|(rank, ..)| *rank)?;

@@ -139,8 +139,11 @@ impl Relay {
         pending.ensure_id(|| self.nodes.time_ms());
 
         let sent_at = Instant::now();
-        let attempt = link.send(pending, || self.nodes.any_serves()).await;
-        if let Some(reason) = reason_to_avoid(&attempt, sent_at.elapsed()) {
+        let attempt = link.send(pending, || self.nodes.another_serves(&link)).await;
+        // If no other node serves, the cluster has failed the request, and not this node.
+        if let Some(reason) = reason_to_avoid(&attempt, sent_at.elapsed())
+            && self.nodes.another_serves(&link)
+        {
             link.avoid(reason);
         }
         attempt
