@@ -27,7 +27,7 @@ use crate::value::duration;
   rdbctl wait
   rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
 
-A node is ready if `rdbctl status` says so. Without --nodes, the command also waits until no replica
+A node is ready if its own status says so. Without --nodes, the command also waits until no replica
 or shard is moving and no member is dead.")]
 pub(super) struct WaitArgs {
     /// Wait for only this many ready nodes [default: all nodes, and a response from every
@@ -188,6 +188,7 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
             Some(NodeHealth { name, reachable: false, .. }) => {
                 format!("{text}; {name} is not reachable")
             }
+            Some(NodeHealth { name, ready: None, .. }) => format!("{text}; no status from {name}"),
             Some(NodeHealth { name, .. }) => format!("{text}; {name} is not ready"),
             None => text,
         });
@@ -211,9 +212,9 @@ fn ready(report: &Report) -> usize {
     report.nodes.iter().filter(|node| is_ready(node)).count()
 }
 
-/// Uses the node's own report. If none has arrived, a node that others reach counts as ready.
+/// Only the node's own report counts. The others still reach it for a moment after it has ended.
 fn is_ready(node: &NodeHealth) -> bool {
-    node.ready.unwrap_or(node.reachable)
+    node.ready == Some(true)
 }
 
 fn silent(report: &Report) -> Option<String> {
@@ -294,10 +295,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_must_say_that_it_is_ready_or_be_reached_by_others() {
+    fn a_node_must_say_itself_that_it_is_ready() {
         let mut report = whole();
         report.nodes[2] = node("c", None, true);
-        assert_eq!(missing(&report, None), None);
+        assert_eq!(missing(&report, None).unwrap(), "2 of 3 nodes are ready; no status from c");
         report.nodes[2] = node("c", None, false);
         let expected = "2 of 3 nodes are ready; c is not reachable";
         assert_eq!(missing(&report, None).as_deref(), Some(expected));
