@@ -73,6 +73,7 @@ mod tests;
 pub use data::cost;
 pub use files::flush::{self, Flush, LmdbFlush};
 pub use files::folder::MARKER_FILE;
+pub use files::source;
 pub use format::key::Partition;
 pub use format::membership;
 pub use format::system_rows::Metadata;

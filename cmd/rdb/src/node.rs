@@ -53,8 +53,8 @@ const THREADS_TIMEOUT: Duration = Duration::from_secs(3);
 enum Stopped {
     /// It received a signal, or has finished its restore.
     Finally,
-    /// It was removed, and joins again at its next start.
-    ToRejoin,
+    /// Its next start repairs a replica, or joins the cluster again. This says which.
+    ToRestart(String),
 }
 
 /// Runs the node until SIGTERM or SIGINT, a fatal error, its removal, or the end of `restore`.
@@ -75,9 +75,9 @@ pub(crate) fn run(mut config: Config, restore: Option<Restore>) -> Exit {
     let stay_down = config.stay_down;
     let exit = match runtime.block_on(serve(config, restore)) {
         Ok(Stopped::Finally) => Exit::Success,
-        Ok(Stopped::ToRejoin) => {
+        Ok(Stopped::ToRestart(purpose)) => {
             runtime.shutdown_timeout(THREADS_TIMEOUT);
-            tracing::info!("restarting to join the cluster as a new node");
+            tracing::info!("restarting {purpose}");
             return restart::exec();
         }
         Err(error) => {
@@ -173,10 +173,11 @@ async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, 
         let tls = tls.clone().filter(|_| store.is_tls);
         server.run_etcd(socket, tls, store.collection, stop.clone())
     }));
-    let ((), (drained, stores), removed, restored) = tokio::join!(
+    let ((), (drained, stores), removed, restart, restored) = tokio::join!(
         take_backups(config.backup.filter(|_| restore.is_none()), &control, &stop),
         join(listeners, stores),
         stop_if_removed(&node, &stop, stay_down),
+        stop_to_restart(&node, &stop),
         stop_after(restore, &control, &stop)
     );
     let all_drained = drained.iter().chain(&stores);
@@ -190,7 +191,7 @@ async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, 
     // The node stops last, because the requests that were draining needed it.
     node.stop().await;
     tracing::info!("stopped");
-    restored.map(|()| Stopped::Finally)
+    restored.map(|()| restart.unwrap_or(Stopped::Finally))
 }
 
 /// Completes the server's settings with what depends on this machine.
@@ -276,6 +277,13 @@ async fn stop_after(
     done.unwrap_or_else(|| Err(Failure::new(Exit::Interrupted, restore::UNFINISHED)))
 }
 
+/// Fires `stop` if the node needs a restart before anything else does.
+async fn stop_to_restart(node: &raft::Node, stop: &CancellationToken) -> Option<Stopped> {
+    let why = stop.run_until_cancelled(node.needs_restart()).await?;
+    stop.cancel();
+    Some(Stopped::ToRestart(format!("to recover: {why}")))
+}
+
 /// Stops the node if it is removed from its cluster before `stop` fires, and returns the result
 /// of its run. With `node.stay_down`, the server keeps running and tells clients the reason.
 async fn stop_if_removed(
@@ -287,7 +295,8 @@ async fn stop_if_removed(
         let prepared = stop.run_until_cancelled(node.prepare_rejoin()).await?;
         node.stop().await;
         stop.cancel();
-        return Some(prepared.map(|()| Stopped::ToRejoin).map_err(Failure::cannot("rejoin")));
+        let restart = Stopped::ToRestart("to join the cluster as a new node".to_owned());
+        return Some(prepared.map(|()| restart).map_err(Failure::cannot("rejoin")));
     }
 
     let why = stop.run_until_cancelled(node.removed()).await?;

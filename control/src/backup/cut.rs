@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use backup::FRAMES_WAIT_MAX;
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -46,7 +47,7 @@ pub(super) struct Timeouts {
     pub(super) hold: Duration,
     /// How long a step waits for the group, and how long a view is kept for its next step.
     pub(super) step: Duration,
-    /// How long a node may take to respond to a step, or to a fetch of frames.
+    /// How long a node may take to respond to a step.
     response: Duration,
     /// The pause between two attempts, which lets writes through.
     pause: Duration,
@@ -180,7 +181,8 @@ impl Control {
             let mut client = client(&cluster, node, |peer| &peer.bulk)?;
             Ok(client.fetch(request).await?.into_inner().frames)
         };
-        bounded(&self.node, fetch).await.map_err(|status| RequestError::BackupFailed {
+        // The frames may need long on a slow link. A silent connection closes by itself.
+        within(FRAMES_WAIT_MAX, fetch).await.map_err(|status| RequestError::BackupFailed {
             why: format!("group {group} on {}: {}", cluster.name(node), status.message()),
             retryable: status.code() != Code::NotFound,
         })
@@ -221,7 +223,13 @@ pub(super) async fn bounded<T>(
     node: &Node,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    let limit = Timeouts::for_node(node).response;
+    within(Timeouts::for_node(node).response, call).await
+}
+
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
     timeout(limit, call).await.unwrap_or_else(|_| Err(unavailable("the node did not respond")))
 }
 

@@ -110,6 +110,7 @@ impl ReplicaReconciler<'_> {
     /// copy stalls, or if the topology changes the replica meanwhile.
     async fn copy(&self, group: &Group, replica: ReplicaRecord) -> Phase {
         let mut progress_at = Instant::now();
+        let mut applied = group.applied_index();
         let may_continue =
             |since: Instant| self.gid == GroupId::META || since.elapsed() < STALL_TIMEOUT;
         while self.replica() == Some(replica) && may_continue(progress_at) {
@@ -124,9 +125,11 @@ impl ReplicaReconciler<'_> {
                     return Phase::Ready;
                 }
                 progress_at = Instant::now();
-            } else if group.arrival.available_permits() == 0 {
+            } else if group.arrival.available_permits() == 0 || group.applied_index() > applied {
+                // The copy itself may keep the link too busy for a read.
                 progress_at = Instant::now();
             }
+            applied = group.applied_index();
 
             tokio::select! {
                 biased;

@@ -30,13 +30,14 @@ use api::wire::peer::comparison_client::ComparisonClient;
 use api::wire::peer::comparison_server::Comparison;
 use api::{GroupId, NodeId, majority};
 use disk::blocking;
+use state::source;
 use state::store::PERIOD;
 
-use self::verdict::{Difference, Witness};
+use self::verdict::{Difference, Parts, Witness};
+use crate::group::Group;
 use crate::group::digests::TimedDigest;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
-use crate::group::{Group, source};
 use crate::node::divergence::Divergence;
 
 /// A group is idle if no period begins within this time.
@@ -66,15 +67,17 @@ pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String
 
         let parts = own.digest.parts.iter().map(|(name, hash)| ((*name).to_owned(), *hash));
         let voters = cluster.view().voters(group.gid).to_vec();
-        let found = verdict::difference(cluster.me, &parts.collect(), &others, &voters);
-        let Some(difference) = found else {
+        let parts: Parts = parts.collect();
+        let confirms = |source| verdict::confirms(cluster.me, source, &parts, &others, &voters);
+        if own.source.is_some_and(confirms) {
+            let folder = group.store.directory().to_owned();
+            let _repeated_next_time = blocking::run(move || source::forget(&folder)).await;
+        }
+
+        let Some(difference) = verdict::difference(cluster.me, &parts, &others, &voters) else {
             group.digests.record_equal(own.taken_at);
             group.digests.set_suspected(false);
             was_different = false;
-            if own.source.is_some() && majority::agrees(&voters, |id| others.contains_key(&id)) {
-                let folder = group.store.directory().to_owned();
-                let _repeated_next_time = blocking::run(move || source::forget(&folder)).await;
-            }
             continue;
         };
 

@@ -62,6 +62,26 @@ pub(super) fn difference(
     Some(Difference { nodes, parts, majority })
 }
 
+/// Whether a copy of `source` is a witness of its own from now on.
+///
+/// A majority must be equal to it. Copies of one wrong state would confirm each other, so that
+/// majority also needs a replica that owes nothing to the source, unless all voters are equal.
+pub(super) fn confirms(
+    me: NodeId,
+    source: NodeId,
+    own: &Parts,
+    others: &BTreeMap<NodeId, Witness>,
+    voters: &Voters,
+) -> bool {
+    let is_equal = |id| id == me || others.get(&id).is_some_and(|other| other.parts == *own);
+    let is_independent = |(id, other): (&NodeId, &Witness)| {
+        *id != source && other.source.is_none() && other.parts == *own
+    };
+
+    majority::agrees(voters, is_equal)
+        && (others.iter().any(is_independent) || majority::ids(voters).into_iter().all(is_equal))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,6 +137,29 @@ mod tests {
 
         assert_eq!(majority_with_copy_of(2), None);
         assert_eq!(majority_with_copy_of(1), Some(nodes(&[2, 3])));
+    }
+
+    #[test]
+    fn a_copy_is_confirmed_by_an_equal_majority_that_is_more_than_its_source_and_copies() {
+        // Node 1 is a copy of node 2. `c` is another equal copy, and `-` a silent voter.
+        for (others, expected) in [
+            ("==cx", true),
+            ("==--", true),
+            ("x=c-", true),
+            ("=ccc", true),
+            ("=cc-", false),
+            ("=ccx", false),
+            ("x=xx", false),
+        ] {
+            let witnesses = (2..).map(NodeId).zip(others.chars()).filter(|(_, sign)| *sign != '-');
+            let witnesses = witnesses.map(|(id, sign)| {
+                let source = (sign == 'c').then_some(NodeId(2));
+                (id, Witness { source, ..witness(u64::from(sign == 'x')) })
+            });
+            let voters = [nodes(&[1, 2, 3, 4, 5])];
+            let found = confirms(NodeId(1), NodeId(2), &parts(0), &witnesses.collect(), &voters);
+            assert_eq!(found, expected, "{others}");
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::{LeaderId, LogId, Timers};
 const SYNCS_HELD: u32 = 6;
 
 /// Suits syncs of 2 s. A disk that has hung for long says nothing about the next sync.
-const HOLD_MAX: Duration = Duration::from_secs(12);
+pub(crate) const HOLD_MAX: Duration = Duration::from_secs(12);
 
 /// Keeps one replica out of new elections while its last one may still succeed.
 pub(crate) struct ElectionHold {

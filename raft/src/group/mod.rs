@@ -20,7 +20,6 @@ pub mod read_index;
 pub mod reader;
 pub mod registry;
 mod rejected;
-pub(crate) mod source;
 pub mod standing;
 mod steps;
 pub mod survey;

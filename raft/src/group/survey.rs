@@ -21,13 +21,14 @@ use tokio::time::Instant;
 use api::NodeId;
 use api::majority::{self, Voters};
 
+use crate::consensus::election_hold::HOLD_MAX;
 use crate::consensus::{LogId, Timers};
 
 /// How long a replica waits for a voter that does not respond.
 pub const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// How many stall timeouts the voter with the newest log gets to be elected, after its own wait for
-/// silent voters. A stalled node needs up to three before it campaigns again.
+/// silent voters and the hold of a slow vote. A stalled node needs up to three before it campaigns.
 const STALL_TIMEOUTS: u32 = 3;
 
 /// What one replica has learned about the logs of the others. The default restricts no vote.
@@ -55,7 +56,8 @@ struct Responder {
 impl Survey {
     /// Starts the survey. The replica must not have voted since it was opened.
     pub(crate) fn begin(&self, me: NodeId, timers: Timers) {
-        let election_timeout = SILENCE_MAX + STALL_TIMEOUTS * timers.stall_timeout(Duration::ZERO);
+        let stalled_max = STALL_TIMEOUTS * timers.stall_timeout(Duration::ZERO);
+        let election_timeout = SILENCE_MAX + HOLD_MAX + stalled_max;
         *self.running.lock() = Some(Findings { me, election_timeout, responders: BTreeMap::new() });
     }
 
@@ -209,10 +211,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_newer_log_stops_counting_when_its_voter_responds_but_is_never_elected() {
         let survey = begun();
-        for second in 0..=11 {
+        for second in 0..=23 {
             survey.record(NodeId(2), log(8));
             survey.record(NodeId(3), log(9));
-            assert_eq!(survey.allows(log(8), &voters(3)), second == 11, "after {second} s");
+            assert_eq!(survey.allows(log(8), &voters(3)), second == 23, "after {second} s");
             advance(SECOND).await;
         }
     }

@@ -108,6 +108,8 @@ pub struct Node {
     lost_writes: Mutex<BTreeSet<String>>,
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
+    /// Why the node wants to stop cleanly and start again.
+    pub(crate) planned_restart: SetOnce<String>,
     pub(crate) draining: AtomicBool,
     /// Whether this process still asks the members if it may raise its directory's generation.
     pub(crate) is_asking: AtomicBool,
@@ -163,6 +165,7 @@ impl Node {
             closed_states: Mutex::default(),
             lost_writes: Mutex::default(),
             joining: Mutex::default(),
+            planned_restart: SetOnce::new(),
             draining: AtomicBool::new(false),
             is_asking: AtomicBool::new(false),
             has_greeted: AtomicBool::new(false),
@@ -195,6 +198,12 @@ impl Node {
         let mut views = cluster.subscribe();
         drop(views.wait_for(|view| view.topology.state(cluster.me) == Some(State::Removed)).await);
         self.not_ready_reason().unwrap_or_default()
+    }
+
+    /// Waits until the node needs a restart for a repair, and returns why. The caller must then
+    /// stop it as for a signal, and start it again.
+    pub async fn needs_restart(&self) -> &str {
+        self.planned_restart.wait().await
     }
 
     /// Returns why a member does not serve requests: a backup is being restored (Y3), the cluster

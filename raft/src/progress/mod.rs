@@ -12,7 +12,6 @@
 //!   that can work.
 
 mod blame;
-mod copy;
 mod horizon;
 mod links;
 pub(crate) mod probes;

@@ -7,7 +7,6 @@ use api::majority::{self, Voters};
 use api::stall::Stage;
 
 use super::blame::Witnesses;
-use super::copy::CopyProgress;
 use super::horizon::Horizon;
 use super::stages::{Stages, Waits};
 use super::tenure::{Observation, Tenure};
@@ -22,7 +21,6 @@ const REPORTED_PARTS: u32 = 4;
 #[derive(Default)]
 pub(super) struct Tracker {
     stages: Stages,
-    copy: CopyProgress,
     waits: Waits,
     witnesses: Witnesses,
     /// The stage at which this node is at fault.
@@ -43,7 +41,6 @@ impl Tracker {
         let voters = if replica.is_some() { tick.view.voters(gid) } else { settled_voters };
 
         self.waits = self.stages.sample(tick, gid, voters, replica);
-        self.sample_copy(tick, gid);
         self.hears_majority = tick.links.hears_majority(voters, tick.timeout);
         let reports =
             majority::ids(voters).into_iter().filter_map(|id| Some((id, tick.links.report(id)?)));
@@ -80,18 +77,6 @@ impl Tracker {
         } else {
             self.tenure = Tenure::default();
         }
-    }
-
-    /// Gives a replica that is being copied a wait, if it falls further behind.
-    fn sample_copy(&mut self, tick: &Tick<'_>, gid: GroupId) {
-        let Some(group) = tick.view.groups.get(&gid).filter(|group| !group.has_caught_up()) else {
-            self.copy = CopyProgress::default();
-            return;
-        };
-
-        let committed = group.handle.metrics().cluster_committed.map_or(0, |entry| entry.index);
-        let waited = self.copy.sample(group.applied_index(), committed);
-        self.waits.insert(Stage::Replication, waited);
     }
 
     fn sample_tenure(&mut self, tick: &Tick<'_>, gid: GroupId, voters: &Voters) {

@@ -18,7 +18,7 @@ use crate::group::view::Cluster;
 use crate::host::storage::{blocking, state_folders};
 use crate::node::divergence::{DivergedState, Divergence};
 use crate::node::repairs::Part;
-use crate::node::{ClosedState, Fatal, Node, kept_files};
+use crate::node::{ClosedState, Node, kept_files};
 
 /// How long a contradicted replica may take to write its committed entries to its state.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ pub(crate) async fn watch(node: Arc<Node>, cluster: Arc<Cluster>, group: Arc<Gro
         }
     };
     let _found_after_the_restart = timeout(OTHERS_TIMEOUT, others_are_compared).await;
-    (node.world.on_fatal)(Fatal::Restart(why));
+    let _first = node.planned_restart.set(why);
 }
 
 async fn contradicted(cluster: &Cluster, group: &Group) -> (Divergence, String) {

@@ -18,7 +18,6 @@ use state::{OpenError, OpenOptions, Repair};
 
 use super::{RETRY_PAUSE, works_without_this_node};
 use crate::consensus::LeaderId;
-use crate::group;
 use crate::group::view::Cluster;
 use crate::host::storage::blocking;
 use crate::node::divergence::{DivergedState, Divergence};
@@ -221,14 +220,10 @@ impl<'a> StateRepair<'a> {
             self.cluster.name(source)
         ));
 
-        let incoming = self.on_disk(move |files| files.incoming(&header.file)).await;
+        let incoming = self.on_disk(move |files| files.incoming(&header.file, source)).await;
         let incoming = incoming.map_err(|bad| bad.to_string())?;
         let received = snapshot::receive(&incoming.path(), header.bytes, chunks).await;
         received.map_err(|status| status.message().to_owned())?;
-
-        let folder = self.node.state_folder(self.gid);
-        let recorded = blocking(move || group::source::record(&folder, source)).await;
-        recorded.map_err(|fault| fault.to_string())?;
 
         let divergence = self.divergence();
         let install = move |files: &Repair| match divergence {

@@ -33,6 +33,7 @@ use futures::{Stream, StreamExt, stream};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Response, Status, Streaming};
 
+use api::NodeId;
 use api::wire::peer;
 use api::wire::peer::snapshot_server;
 use disk::blocking;
@@ -42,8 +43,8 @@ use state::SnapshotHandle;
 
 use crate::consensus::message;
 use crate::consensus::{Snapshot, SnapshotMeta, Vote};
+use crate::group::Group;
 use crate::group::registry::{GroupRegistry, peer_name, reject};
-use crate::group::{Group, source};
 pub(crate) use fetch::{Wanted, fetch};
 use send::read_file;
 pub use send::send;
@@ -174,28 +175,26 @@ async fn arrive(
     header: peer::SnapshotHeader,
     messages: Streaming<peer::SnapshotChunk>,
 ) -> Result<peer::SnapshotInstalled, Status> {
+    let source = vote.leader_id.node_id;
     let snapshot = if header.file.is_empty() {
-        receive_copy(group, header.bytes, messages).await?
+        receive_copy(group, source, header.bytes, messages).await?
     } else {
         let path = group.store.incoming(&header.file).map_err(invalid)?;
         receive(&path, header.bytes, messages).await?;
-        accept(group, header.file).await?
+        accept(group, source, header.file).await?
     };
     CrashPoint::SnapshotAccepted.reached();
     if !group.accepts_history(&vote, snapshot.meta.last_log_id.into_iter()) {
         return Err(Status::data_loss("the leader lacks entries that this node has committed"));
     }
 
-    let folder = group.store.directory().to_owned();
-    let record = move || source::record(&folder, vote.leader_id.node_id);
-    blocking::run(record).await.map_err(unavailable)?.map_err(unavailable)?;
     let installed = group.handle.install(vote, snapshot).await;
     let installed = installed.map_err(unavailable)?;
     Ok(peer::SnapshotInstalled { vote: Some(message::vote(&installed.vote)) })
 }
 
 /// Verifies the received file and returns it as a snapshot.
-async fn accept(group: &Arc<Group>, name: String) -> Result<Snapshot, Status> {
+async fn accept(group: &Arc<Group>, source: NodeId, name: String) -> Result<Snapshot, Status> {
     let store = group.store.clone();
     let accepted = blocking::run(move || store.accept(&name)).await;
     let file = accepted.map_err(unavailable)?;
@@ -203,12 +202,13 @@ async fn accept(group: &Arc<Group>, name: String) -> Result<Snapshot, Status> {
     let header = file.header();
     let meta =
         SnapshotMeta { last_log_id: header.last, last_membership: header.membership.clone() };
-    Ok(Snapshot { meta, snapshot: SnapshotHandle::File(file) })
+    Ok(Snapshot { meta, snapshot: SnapshotHandle::File(file, source) })
 }
 
 /// Receives and verifies a plain copy of the state.
 async fn receive_copy(
     group: &Group,
+    source: NodeId,
     bytes: u64,
     messages: Streaming<peer::SnapshotChunk>,
 ) -> Result<Snapshot, Status> {
@@ -220,7 +220,7 @@ async fn receive_copy(
     let copy = accepted.map_err(unavailable)?.map_err(invalid)?;
     let (last_log_id, last_membership) = copy.position();
     let meta = SnapshotMeta { last_log_id, last_membership };
-    Ok(Snapshot { meta, snapshot: SnapshotHandle::Copy(copy) })
+    Ok(Snapshot { meta, snapshot: SnapshotHandle::Copy(copy, source) })
 }
 
 async fn incoming_copy(group: &Group) -> Result<state::store::IncomingCopy, Status> {

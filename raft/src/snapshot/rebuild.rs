@@ -99,7 +99,7 @@ pub async fn rebuild(
     for (id, peer) in view.peers.iter().filter(|(id, _)| view.holders(group).contains(id)) {
         match download(&cluster, group, *id, at_least, &folder).await {
             Ok((file, name)) => {
-                state::recovery::rebuild(&folder, adopted.cluster_id, group, &file.0)?;
+                state::recovery::rebuild(&folder, adopted.cluster_id, group, &file.0, *id)?;
                 tracing::info!(%group, from = peer.name, snapshot = name, "state rebuilt");
                 return Ok(name);
             }

@@ -251,7 +251,7 @@ async fn snapshots_that_overtake_commits_are_installed() {
         ahead.group.wait_applied(id(first + 49).into(), deadline).await.unwrap();
         let file = ahead.group.store.take_snapshot().await.unwrap();
         std::fs::copy(file.path(), behind.group.store.incoming(&file.name()).unwrap()).unwrap();
-        let snapshot = accept(&behind.group, file.name()).await.unwrap();
+        let snapshot = accept(&behind.group, vote.leader_id.node_id, file.name()).await.unwrap();
         let install = async {
             tokio::time::sleep(Duration::from_micros(first % 200 * 10)).await;
             behind.group.handle.install(vote, snapshot).await.unwrap();

@@ -3,6 +3,7 @@
 //! * `data.mdb`, `lock.mdb`: the LMDB environment.
 //! * `marker`: records who owns the environment, and that it is durable; see
 //!   [`recovery`](crate::store::recovery).
+//! * `copied-from`: names the [source](super::source) of a copy that is not confirmed yet.
 //! * `state_<sha256>.gz`: complete snapshots. No other file has such a name.
 //! * `incoming/`: snapshots being received from a peer, kept across restarts.
 //! * `scratch/`: temporary files, deleted on restart.

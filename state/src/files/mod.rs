@@ -2,4 +2,5 @@
 
 pub mod flush;
 pub(crate) mod folder;
+pub mod source;
 pub(crate) mod step;

@@ -65,10 +65,10 @@ impl<C> Binding for C where
 pub enum SnapshotHandle {
     /// In this store. A sender may take any snapshot file or copy that is not older.
     Local(Store),
-    /// In a snapshot file that was received.
-    File(SnapshotFile),
-    /// In a copy that was received.
-    Copy(AcceptedCopy),
+    /// In a snapshot file that was received from this node.
+    File(SnapshotFile, NodeId),
+    /// In a copy that was received from this node.
+    Copy(AcceptedCopy, NodeId),
 }
 
 impl<C: Binding> RaftStateMachine<C> for Store {
@@ -103,13 +103,16 @@ impl<C: Binding> RaftStateMachine<C> for Store {
         _meta: &SnapshotMetaOf<C>,
         snapshot: SnapshotHandle,
     ) -> io::Result<()> {
-        let file = match snapshot {
-            SnapshotHandle::Copy(copy) => return Ok(self.install_copy(copy).await?),
-            SnapshotHandle::File(file) => file,
-            SnapshotHandle::Local(other) => other.take_snapshot().await?,
+        let (file, source) = match snapshot {
+            SnapshotHandle::Copy(copy, source) => {
+                return Ok(self.install_copy(copy, source).await?);
+            }
+            SnapshotHandle::File(file, source) => (file, source),
+            // Only openraft's test suite passes one, between stores that belong to no node.
+            SnapshotHandle::Local(other) => (other.take_snapshot().await?, NodeId::default()),
         };
         let path = file.path().to_owned();
-        self.install(file).await.map_err(|bad| bad.into_fault(&path).into())
+        self.install(file, source).await.map_err(|bad| bad.into_fault(&path).into())
     }
 
     /// Entries wait for this call, so it does not touch the disk.

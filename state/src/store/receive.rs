@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
+use api::NodeId;
 use disk::Fault;
 use failpoints::InjectedBug;
 
 use super::thread::{Done, Message};
 use super::{Shared, Store};
 use crate::files::folder::Workdir;
+use crate::files::source;
 use crate::format::membership::{LogId, StoredMembership};
 use crate::snapshot::install::{self, InstallContext, Prepared};
 use crate::snapshot::{BadSnapshot, SnapshotFile};
@@ -52,13 +54,18 @@ impl Store {
         install::verify(&context, copy.0, &owner).map(AcceptedCopy)
     }
 
-    /// Replaces the whole state by `copy`, unless that is not ahead of it.
-    pub async fn install_copy(&self, copy: AcceptedCopy) -> Result<(), Fault> {
+    /// Replaces the whole state by a copy of `source`, unless that is not ahead of it.
+    pub async fn install_copy(&self, copy: AcceptedCopy, source: NodeId) -> Result<(), Fault> {
         self.settle().await?;
         if copy.0.position.last <= self.position().0 {
             // The caller purges the log up to the copy's position.
             return self.checkpoint().await;
         }
+
+        let folder = self.directory().to_owned();
+        let recorded = disk::blocking::run(move || source::record(&folder, source)).await;
+        let panicked = |why| Fault::internal("record source", self.directory(), format!("{why}"));
+        recorded.map_err(panicked)??;
         self.replace(copy.0, Instant::now()).await
     }
 
@@ -89,17 +96,17 @@ impl Store {
         })
     }
 
-    /// Replaces the whole state by `snapshot`, and keeps it as the newest.
+    /// Replaces the whole state by a snapshot of `source`, and keeps it as the newest.
     ///
     /// A bad snapshot leaves everything as it was. A snapshot that is not ahead
     /// of the state changes nothing.
-    pub async fn install(&self, snapshot: SnapshotFile) -> Result<(), BadSnapshot> {
+    pub async fn install(&self, snapshot: SnapshotFile, source: NodeId) -> Result<(), BadSnapshot> {
         // The backlog may be ahead of the snapshot.
         self.settle().await?;
 
         let started = Instant::now();
         let shared = self.shared.clone();
-        let prepare = move || shared.prepare_to_install(&snapshot);
+        let prepare = move || shared.prepare_to_install(&snapshot, source);
         let prepared = disk::blocking::run(prepare).await;
         let prepared = prepared.unwrap_or_else(|panicked| {
             let path = self.directory();
@@ -132,7 +139,11 @@ impl Store {
 impl Shared {
     /// Unpacks and verifies the snapshot, and stores it. Returns `None` if it is not ahead of the
     /// state.
-    fn prepare_to_install(&self, snapshot: &SnapshotFile) -> Result<Option<Prepared>, BadSnapshot> {
+    fn prepare_to_install(
+        &self,
+        snapshot: &SnapshotFile,
+        source: NodeId,
+    ) -> Result<Option<Prepared>, BadSnapshot> {
         let context = self.install_context();
         let accepted =
             self.prepared.lock().take_if(|accepted| accepted.snapshot.as_ref() == Some(snapshot));
@@ -144,6 +155,8 @@ impl Shared {
             tracing::warn!(snapshot = snapshot.name(), "snapshot is not ahead of the state");
             return Ok(None);
         }
+
+        source::record(self.folder.path(), source)?;
         if !InjectedBug::SnapshotNotKept.is_active() {
             install::keep(&context, snapshot)?;
         }

@@ -13,13 +13,14 @@
 
 use std::path::{Path, PathBuf};
 
-use api::{ClusterId, GroupId, Incarnation};
+use api::{ClusterId, GroupId, Incarnation, NodeId};
 use disk::Fault;
 use disk::sealed;
 use failpoints::CrashPoint;
 use serde::{Deserialize, Serialize};
 
 use crate::files::folder::Folder;
+use crate::files::source;
 use crate::files::step::Steps;
 use crate::format::system::FORMAT;
 use crate::snapshot::store::SnapshotStore;
@@ -136,12 +137,13 @@ pub(crate) fn advised(fault: Fault, group: GroupId) -> Fault {
 /// Makes the group start from `snapshot` next time: verifies the snapshot, stores it, and deletes
 /// the environment and the marker. The node must be stopped.
 ///
-/// `directory` is the group's directory. `snapshot` may be in any directory.
+/// `directory` is the group's directory. `snapshot` came from `source`, and may be anywhere.
 pub fn rebuild(
     directory: &Path,
     cluster: ClusterId,
     group: GroupId,
     snapshot: &Path,
+    source: NodeId,
 ) -> Result<(), BadSnapshot> {
     let folder = Folder::new(directory);
     folder.prepare()?;
@@ -149,6 +151,8 @@ pub fn rebuild(
     let file = SnapshotFile::open(snapshot)?;
     snapshots.check_owner(&file)?;
     file.verify_content()?;
+
+    source::record(directory, source)?;
     snapshots.adopt(&file)?;
     // Delete the environment first, because an environment without a marker cannot be opened.
     folder.discard_environment()?;

@@ -8,6 +8,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use api::NodeId;
 use disk::Fault;
 use disk::environment::LOCK_FILE;
 use disk::file::{remove_if_present, rename_durably};
@@ -15,6 +16,7 @@ use failpoints::CrashPoint;
 
 use super::{OpenOptions, recovery};
 use crate::files::folder::{Folder, Workdir};
+use crate::files::source;
 use crate::files::step::Steps;
 use crate::format::membership::LeaderId;
 use crate::snapshot::install::{self, InstallContext, Prepared};
@@ -35,6 +37,7 @@ pub struct IncomingState {
     workdir: Workdir,
     /// The name of the snapshot, unless it is a plain copy.
     snapshot: Option<String>,
+    source: NodeId,
 }
 
 impl IncomingState {
@@ -104,17 +107,19 @@ impl Repair {
         self.steps.reach(CrashPoint::StateDiscarded)
     }
 
-    /// Prepares to receive the snapshot with this name, or a plain copy if the name is empty.
-    pub fn incoming(&self, name: &str) -> Result<IncomingState, BadSnapshot> {
+    /// Prepares to receive a state from `source`: the snapshot with this name, or a plain copy if
+    /// the name is empty.
+    pub fn incoming(&self, name: &str, source: NodeId) -> Result<IncomingState, BadSnapshot> {
         let snapshot = Some(name.to_owned()).filter(|name| !name.is_empty());
         snapshot.as_deref().map(crate::snapshot::file::parse_name).transpose()?;
         let workdir = self.folder.workdir(&self.snapshots.next_workdir())?;
-        Ok(IncomingState { workdir, snapshot })
+        Ok(IncomingState { workdir, snapshot, source })
     }
 
     /// Verifies a received state, and then makes it the group's.
     pub fn install(&self, incoming: IncomingState) -> Result<(), BadSnapshot> {
-        Ok(self.replace(&self.verify(incoming)?)?)
+        let source = incoming.source;
+        Ok(self.replace_by_copy(&self.verify(incoming)?, source)?)
     }
 
     /// Like [`Self::install`], for a replica that has diverged, and whose snapshots must go too.
@@ -124,6 +129,7 @@ impl Repair {
         incoming: IncomingState,
         deposed: Option<LeaderId>,
     ) -> Result<(), BadSnapshot> {
+        let source = incoming.source;
         let prepared = self.verify(incoming)?;
         let last_leader = prepared.position.last.map(|last| last.leader_id);
         if deposed.is_some() && last_leader <= deposed {
@@ -134,7 +140,7 @@ impl Repair {
         for snapshot in store::list(self.folder.path())? {
             remove_if_present(&snapshot)?;
         }
-        Ok(self.replace(&prepared)?)
+        Ok(self.replace_by_copy(&prepared, source)?)
     }
 
     fn verify(&self, incoming: IncomingState) -> Result<Prepared, BadSnapshot> {
@@ -151,6 +157,11 @@ impl Repair {
             return Err(BadSnapshot::Content { what });
         }
         Ok(prepared)
+    }
+
+    fn replace_by_copy(&self, prepared: &Prepared, source: NodeId) -> Result<(), Fault> {
+        source::record(self.folder.path(), source)?;
+        self.replace(prepared)
     }
 
     /// The marker comes last, because it may be what is damaged. A crash then repeats the repair.

@@ -5,6 +5,7 @@
 mod clients;
 mod defect;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::service::Check;
@@ -233,9 +234,10 @@ impl Trial {
     ///
     /// Such a leader stays while a majority commits in time, and the replica that lags is bypassed.
     fn lags_behind_slow_leader(&self, testbed: &Testbed<'_>, n: usize) -> bool {
-        let mut faults = own_stalls(testbed, n).into_iter().filter(|stall| stall.at_fault);
+        let faults = own_stalls(testbed, n).into_iter().filter(|stall| stall.at_fault);
+        let stages = BTreeSet::from_iter(faults.map(|stall| stall.stage));
         matches!(self.defect, Defect::SlowLinks(_))
             && self.faulty.iter().any(|faulty| is_leader_for(testbed, *faulty, n))
-            && faults.all(|stall| stall.stage == Stage::Replication)
+            && stages == [Stage::Replication].into()
     }
 }

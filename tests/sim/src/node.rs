@@ -175,10 +175,15 @@ impl SimNode {
         *self.running.lock() =
             Some(Running { control: Arc::clone(&control), runtime: Handle::current() });
         control.start();
+        let mut restart = None;
         let removed = tokio::select! {
             biased;
             () = self.stop.notified() => false,
             _ = node.removed() => true,
+            why = node.needs_restart() => {
+                restart = Some(Fatal::Restart(why.to_owned()));
+                false
+            }
             () = self.run_tasks(&control) => false,
             served = frontend::serve(Arc::clone(&control)) => return Ok(served?),
         };
@@ -186,6 +191,9 @@ impl SimNode {
         node.stop().await;
         self.removed.store(removed, Ordering::Relaxed);
         self.stopped.store(true, Ordering::Relaxed);
+        if restart.is_some() {
+            *self.fatal.lock() = restart;
+        }
         // The host keeps running after the node stops, as a machine does.
         std::future::pending().await
     }

@@ -8,11 +8,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use oracle::{Kind, Limits, Tally, Verdict, check_history};
+use api::ShardSet;
+use api::collection::Layout;
+use oracle::{History, Kind, Limits, Tally, Verdict, check_history};
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::fmt::time::FormatTime;
 
 use crate::faults::ZONE_LOSSES;
+use crate::frontend::COLLECTION;
 use crate::plan::Plan;
 use crate::run;
 use crate::scenario::Scenario;
@@ -75,7 +78,9 @@ impl One {
         let per_second = ticks * 1000 / took.as_millis().max(1);
         let trace = trace::digest(&result.trace);
         let broken = result.violations.len();
-        let is_excused = result.reports_loss && follows_from_a_loss(&verdict);
+        let is_excused = !result.shards_with_losses.is_empty()
+            && follows_from_a_loss(&verdict)
+            && is_clean_outside(result.history, result.shards_with_losses, &limits);
         if is_excused {
             println!("excused: health says that acknowledged writes may be lost");
         }
@@ -101,6 +106,17 @@ fn follows_from_a_loss(verdict: &Verdict) -> bool {
     verdict.shown.iter().all(|finding| {
         finding.kind != Kind::Unexplained && !["convergence", "coverage"].contains(&finding.checker)
     })
+}
+
+/// Whether the rows of all other shards are free of findings. The coordination workload has none,
+/// because its checks span all shards.
+fn is_clean_outside(mut history: History, excused: ShardSet, limits: &Limits) -> bool {
+    let is_excused = |key: &str| excused.contains(Layout::Hashed.shard(COLLECTION, key.as_bytes()));
+    history.operations.retain(|recorded| !is_excused(&recorded.operation.key));
+    history.exchanges.clear();
+
+    // The rest of a history need not meet the plan.
+    check_history(&history, limits).shown.iter().all(|finding| finding.checker == "coverage")
 }
 
 /// Timestamps the nodes' logs with simulated time.

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::ShardSet;
 use oracle::coordination::workload::write_randomly;
 use oracle::{Header, History};
 use rand::seq::IndexedRandom;
@@ -39,8 +40,8 @@ pub struct RunResult {
     pub history: History,
     /// The invariant violations, found during the run and at its end.
     pub violations: Vec<String>,
-    /// Whether health says in the end that acknowledged writes may be lost.
-    pub reports_loss: bool,
+    /// The shards in which health says in the end that acknowledged writes may be lost.
+    pub shards_with_losses: ShardSet,
     /// The exact event trace.
     pub trace: Vec<String>,
     /// Simulated time in all.
@@ -207,6 +208,6 @@ pub fn into_result(mut testbed: Testbed<'_>) -> RunResult {
     let mut history = History::new(header);
     violations.append(&mut testbed.stage.recorder.move_into(&mut history));
     let trace = testbed.stage.trace.take();
-    let reports_loss = testbed.reports_loss();
-    RunResult { history, violations, reports_loss, trace, simulated: testbed.sim.elapsed() }
+    let shards_with_losses = testbed.shards_with_losses();
+    RunResult { history, violations, shards_with_losses, trace, simulated: testbed.sim.elapsed() }
 }

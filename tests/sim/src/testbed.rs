@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::health::{self, EndpointResponse, Report};
+use api::{GroupId, ShardSet};
 use oracle::{Exit, Line};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -53,6 +54,8 @@ pub struct Testbed<'a> {
     /// Whether a disk has dropped synced writes.
     pub has_dropped_writes: bool,
     watch: Watch,
+    /// The shards that each group has owned at some time.
+    owned: BTreeMap<GroupId, ShardSet>,
     /// The nodes that are down, and when they come back.
     down: BTreeMap<usize, Duration>,
     /// The nodes that were not added yet, or are gone for good. Nothing starts them.
@@ -116,6 +119,7 @@ impl<'a> Testbed<'a> {
             rng,
             has_dropped_writes: false,
             watch: Watch::default(),
+            owned: BTreeMap::new(),
             down: BTreeMap::new(),
             absent: (plan.initial_members..plan.syncs.len()).collect(),
         };
@@ -150,6 +154,9 @@ impl<'a> Testbed<'a> {
             }
         };
         self.watch.check(self.sim.elapsed(), &self.nodes, &self.stage.trace);
+        if self.is_time_to_poll() {
+            self.record_owners();
+        }
         for n in 0..self.nodes.len() {
             self.handle_fatal(n);
             if self.down.get(&n).is_some_and(|back| *back <= self.sim.elapsed()) {
@@ -157,6 +164,13 @@ impl<'a> Testbed<'a> {
             }
         }
         done
+    }
+
+    fn record_owners(&mut self) {
+        for (gid, shards) in self.meta().owners() {
+            let owned = self.owned.entry(gid).or_default();
+            *owned = owned.iter().chain(shards.iter()).collect();
+        }
     }
 
     /// Lets time pass, unless the simulation has ended.
@@ -257,6 +271,20 @@ impl<'a> Testbed<'a> {
         health::problems(&self.health()).iter().any(|problem| problem.what.contains(LOSS_PROBLEM))
     }
 
+    /// Returns the groups in which health says that acknowledged writes may be lost.
+    fn groups_with_losses(&self) -> BTreeSet<GroupId> {
+        let group_of = |folder: &str| folder.rsplit('-').nth(1)?.parse().ok().map(GroupId);
+        self.health().lost_writes.iter().filter_map(|(_, folder)| group_of(folder)).collect()
+    }
+
+    /// Returns the shards that those groups have owned. A loss in the meta group can affect any.
+    pub fn shards_with_losses(&self) -> ShardSet {
+        let groups = self.groups_with_losses();
+        let is_affected = |gid| groups.contains(gid) || groups.contains(&GroupId::META);
+        let affected = self.owned.iter().filter(|(gid, _)| is_affected(*gid));
+        affected.flat_map(|(_, shards)| shards.iter()).collect()
+    }
+
     /// Whether expensive checks should run in this tick.
     pub fn is_time_to_poll(&self) -> bool {
         self.sim.elapsed().as_millis().is_multiple_of(POLL_INTERVAL.as_millis())
@@ -272,9 +300,8 @@ impl<'a> Testbed<'a> {
     /// Takes all violations, including those of the per-tick checks.
     pub fn take_violations(&mut self) -> Vec<String> {
         let mut violations = self.watch.violations().to_vec();
-        if !self.reports_loss() {
-            violations.extend_from_slice(self.watch.contradictions());
-        } else if !self.has_dropped_writes {
+        violations.extend(self.watch.contradictions_outside(&self.groups_with_losses()));
+        if self.reports_loss() && !self.has_dropped_writes {
             violations.push(format!("no disk dropped a write, but health says: {LOSS_PROBLEM}"));
         }
         violations.append(&mut self.violations);

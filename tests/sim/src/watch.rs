@@ -3,7 +3,7 @@
 //! * The leaders that a node follows increase by term and node id. openraft allows several leaders
 //!   in a term, the one with the greatest id last.
 //! * The entry that is committed or applied at an index is the same on every node, and across
-//!   restarts. Only a loss that health reports excuses a contradiction.
+//!   restarts. Only a loss that health reports in its group excuses a contradiction.
 //! * The committed and applied indexes of a running node never decrease.
 //! * Nothing is applied that is not committed.
 //! * A group stops only when its node does.
@@ -28,7 +28,8 @@ pub struct Watch {
     /// Who has led, and in which term.
     reigns: BTreeSet<(GroupId, u64, NodeId)>,
     violations: Vec<String>,
-    contradictions: Vec<String>,
+    /// The first index of each group at which two different entries were committed.
+    contradictions: BTreeMap<GroupId, String>,
 }
 
 /// The state of one replica at the last check.
@@ -74,9 +75,10 @@ impl Watch {
         self.replicas.retain(|(name, _), _| name != node);
     }
 
-    /// The indexes at which two different entries were committed.
-    pub fn contradictions(&self) -> &[String] {
-        &self.contradictions
+    /// Describes the groups in which two different entries were committed, except these.
+    pub fn contradictions_outside(&self, excused: &BTreeSet<GroupId>) -> Vec<String> {
+        let others = self.contradictions.iter().filter(|(gid, _)| !excused.contains(gid));
+        others.map(|(_, what)| what.clone()).collect()
     }
 
     /// The other violations found so far.
@@ -137,8 +139,9 @@ impl Watch {
 
     fn is_agreed(&mut self, node: &str, group: GroupId, index: u64, id: String) {
         let before = self.entries.entry((group, index)).or_insert_with(|| id.clone());
-        if *before != id && self.contradictions.len() < VIOLATIONS_MAX {
-            self.contradictions.push(format!("group {group} has {before}, and {id} on {node}"));
+        if *before != id {
+            let describe = || format!("group {group} has {before}, and {id} on {node}");
+            self.contradictions.entry(group).or_insert_with(describe);
         }
     }
 

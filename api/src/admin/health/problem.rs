@@ -283,7 +283,8 @@ fn nodes(report: &Report, problems: &mut Vec<ClusterProblem>) {
             // A node that is being removed does not have to be reachable.
             continue;
         } else if !node.reachable {
-            let remove = format!("start it again, or `rdbctl node remove {name}` if it is lost");
+            let remove =
+                format!("read its log and start it, or `rdbctl node remove {name}` if it is lost");
             let (what, hint) = match node.state {
                 Some(NodeState::Dead) => ("not reachable and considered dead", &*remove),
                 Some(NodeState::Drained) => ("not reachable", &*remove),

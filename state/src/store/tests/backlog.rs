@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::data::{entry, log_to, open, open_inline};
-use super::fixture::{Fixture, THIS_BOOT, applied, apply_durably};
+use super::fixture::{Fixture, SOURCE, THIS_BOOT, applied, apply_durably};
 use crate::store::Store;
 use crate::store::backlog::{APPLY_INTERVAL, CHECKPOINT_INTERVAL};
 
@@ -115,7 +115,7 @@ fn a_snapshot_never_overtakes_what_is_kept() {
     let accepted = follower.accept(&built.name()).unwrap();
     to.apply(&follower, &log_to(2));
     to.wait(follower.apply_soon((3..=9).map(entry).collect())).unwrap();
-    to.wait(follower.install(accepted)).unwrap();
+    to.wait(follower.install(accepted, SOURCE)).unwrap();
     assert_eq!(applied(&follower), Some(9), "ahead of the snapshot, and stays there");
     to.apply(&follower, &[entry(10)]);
     assert_eq!(*to.faults.lock(), Vec::<String>::new());

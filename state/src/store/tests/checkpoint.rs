@@ -13,7 +13,7 @@ use failpoints::CrashPoint;
 use parking_lot::Mutex;
 
 use super::data::{GROUP, log_to, open};
-use super::fixture::{FakeLog, Fixture, NEXT_BOOT, THIS_BOOT, applied};
+use super::fixture::{FakeLog, Fixture, NEXT_BOOT, SOURCE, THIS_BOOT, applied};
 use super::space::{assert_has_log_to, entries};
 use crate::files::step::Steps;
 use crate::store::{OpenOptions, Store};
@@ -138,7 +138,7 @@ fn an_install_supersedes_a_checkpoint_that_waits_for_space() {
     let sender = open(&peer, THIS_BOOT);
     peer.apply(&sender, &log_to(30));
 
-    fixture.wait(store.install(sender.build_snapshot().unwrap())).unwrap();
+    fixture.wait(store.install(sender.build_snapshot().unwrap(), SOURCE)).unwrap();
 
     assert_has_log_to(&store, 30);
     assert_eq!(store.checkpoint_index(), Some(30));

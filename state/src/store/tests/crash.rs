@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::fixture::{
-    Fixture, NEXT_BOOT, THIS_BOOT, applied, apply_durably, copy_folder, expected, log_to, shown,
+    Fixture, NEXT_BOOT, SOURCE, THIS_BOOT, applied, apply_durably, copy_folder, expected, log_to,
+    shown,
 };
 use crate::files::step::Steps;
 use crate::snapshot::BadSnapshot;
@@ -119,7 +120,7 @@ fn a_crash_while_installing_leaves_old_or_new() {
     let name = Fixture::deliver(&log[..=20], &store);
     images.record();
     let snapshot = store.accept(&name).unwrap();
-    fixture.wait(store.install(snapshot)).unwrap();
+    fixture.wait(store.install(snapshot, SOURCE)).unwrap();
     let taken = images.take();
     assert_eq!(applied(&store), Some(20));
     assert_eq!(shown(&store), expected(&log[..=20]));
@@ -163,7 +164,7 @@ fn a_fault_at_any_step_stops_the_store_and_a_restart_heals_it() {
         *armed.lock() = true;
         let failed = fixture.wait(apply_durably(&store, log[5..=6].to_vec())).is_err()
             || store.build_snapshot().is_err()
-            || fixture.wait(store.install(snapshot)).is_err();
+            || fixture.wait(store.install(snapshot, SOURCE)).is_err();
         let closed = store.close();
         assert!(closed.is_err(), "{at:?}");
         assert!(failed, "{at:?}");

@@ -9,7 +9,7 @@ use api::{
 use bytes::Bytes;
 use openraft::EntryPayload;
 
-use super::fixture::{Fixture, NEXT_BOOT, THIS_BOOT, applied, membership};
+use super::fixture::{Fixture, NEXT_BOOT, SOURCE, THIS_BOOT, applied, membership};
 use crate::format::membership::log_id;
 use crate::store::{Driver, Entry, OpenOptions, Store};
 
@@ -82,7 +82,7 @@ fn rows_and_remembered_requests_go_from_node_to_node() {
     let built = leader.build_snapshot().unwrap();
     std::fs::copy(built.path(), follower.incoming(&built.name()).unwrap()).unwrap();
     let accepted = follower.accept(&built.name()).unwrap();
-    to.wait(follower.install(accepted)).unwrap();
+    to.wait(follower.install(accepted, SOURCE)).unwrap();
     assert_eq!(applied(&follower), Some(100));
     expect_sound(&follower, 50);
 

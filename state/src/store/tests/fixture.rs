@@ -25,6 +25,7 @@ use crate::snapshot::SnapshotFile;
 use crate::store::recovery::OpenError;
 use crate::store::{Entry, LogWatermark, OpenOptions, Store};
 
+pub(super) const SOURCE: NodeId = NodeId(2);
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub(super) const THIS_BOOT: &str = "this boot";
 pub(super) const NEXT_BOOT: &str = "next boot";

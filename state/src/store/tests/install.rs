@@ -8,7 +8,9 @@ use api::{ClusterId, GroupId};
 use flate2::{Compression, GzBuilder};
 use sha2::{Digest, Sha256};
 
-use super::fixture::{Fixture, THIS_BOOT, applied, apply_durably, entry, expected, log_to, shown};
+use super::fixture::{
+    Fixture, SOURCE, THIS_BOOT, applied, apply_durably, entry, expected, log_to, shown,
+};
 use crate::snapshot::{BadSnapshot, Header, SnapshotFile};
 use crate::store::{OpenOptions, Store};
 
@@ -21,7 +23,7 @@ fn an_installed_snapshot_replaces_the_state_and_the_store_goes_on() {
     meta.mark_unchanged();
     let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
     let name = snapshot.name();
-    fixture.wait(store.install(snapshot)).unwrap();
+    fixture.wait(store.install(snapshot, SOURCE)).unwrap();
     assert_eq!(applied(&store), Some(20));
     assert_eq!(shown(&store), expected(&log_to(20)));
     assert!(meta.has_changed().unwrap(), "existing subscribers must see the new state");
@@ -39,7 +41,7 @@ fn a_snapshot_that_is_not_ahead_changes_nothing() {
     fixture.apply(&store, &log_to(20));
     for last in [10, 20] {
         let snapshot = Fixture::send_snapshot_of(&log_to(last), &store);
-        fixture.wait(store.install(snapshot)).unwrap();
+        fixture.wait(store.install(snapshot, SOURCE)).unwrap();
         assert_eq!(applied(&store), Some(20));
     }
     assert_eq!(shown(&store), expected(&log_to(20)));
@@ -53,7 +55,7 @@ fn an_install_waits_for_no_view() {
     let snapshot = Fixture::send_snapshot_of(&log_to(20), &store);
     let (old_view, old_file) = (store.view().unwrap(), store.data_file());
 
-    fixture.wait(store.install(snapshot)).unwrap();
+    fixture.wait(store.install(snapshot, SOURCE)).unwrap();
 
     assert_eq!(store.view().unwrap().applied_index().unwrap(), 20);
     assert_ne!(store.data_file(), old_file);
@@ -143,7 +145,7 @@ impl Scene {
     fn rejected(&self, name: &str) -> BadSnapshot {
         let bad = match self.store.accept(name) {
             Err(bad) => bad,
-            Ok(file) => self.fixture.wait(self.store.install(file)).unwrap_err(),
+            Ok(file) => self.fixture.wait(self.store.install(file, SOURCE)).unwrap_err(),
         };
         assert!(!matches!(bad, BadSnapshot::Fault(_)), "{bad}");
         assert_eq!(applied(&self.store), Some(3));
@@ -173,7 +175,7 @@ fn torn_and_flipped_snapshots_are_rejected_and_removed() {
     }
     fs::write(path, &whole).unwrap();
     let accepted = scene.store.accept(&name).unwrap();
-    scene.fixture.wait(scene.store.install(accepted)).unwrap();
+    scene.fixture.wait(scene.store.install(accepted, SOURCE)).unwrap();
     assert_eq!(shown(&scene.store), expected(&log_to(20)));
 }
 
@@ -285,7 +287,7 @@ fn an_accepted_snapshot_survives_the_next_offer() {
     let second = Fixture::send_snapshot_of(&log_to(20), &store);
     assert_ne!(first.name(), second.name());
     for (snapshot, last) in [(first, 10), (second, 20)] {
-        fixture.wait(store.install(snapshot)).unwrap();
+        fixture.wait(store.install(snapshot, SOURCE)).unwrap();
         assert_eq!(shown(&store), expected(&log_to(last)));
     }
     assert_eq!(fs::read_dir(fixture.path().join("incoming")).unwrap().count(), 0);

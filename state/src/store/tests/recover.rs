@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use api::{ClusterId, GroupId, Incarnation};
 
 use super::fixture::{
-    CLUSTER, Fixture, NEXT_BOOT, THIS_BOOT, applied, entry, expected, log_to, shown,
+    CLUSTER, Fixture, NEXT_BOOT, SOURCE, THIS_BOOT, applied, entry, expected, log_to, shown,
 };
 use crate::inspect::{self, Depth};
 use crate::store::recovery::{self, OpenError};
@@ -113,8 +113,9 @@ fn state_that_its_log_cannot_reach_is_rejected_and_rebuilt_from_a_peer() {
     let peers = peer.open();
     peer.apply(&peers, &log_to(15));
     let snapshot = peers.build_snapshot().unwrap();
-    recovery::rebuild(&fixture.path(), CLUSTER, GroupId::META, snapshot.path()).unwrap();
+    recovery::rebuild(&fixture.path(), CLUSTER, GroupId::META, snapshot.path(), SOURCE).unwrap();
     let store = fixture.open();
+    assert_eq!(crate::source::read(&fixture.path()), Some(SOURCE));
     assert_eq!(applied(&store), Some(15));
     assert_eq!(shown(&store), expected(&log_to(15)));
     let newest = store.listed_snapshot().unwrap().header().last_index();
@@ -132,7 +133,7 @@ fn a_foreign_snapshot_rebuilds_nothing() {
     store.close().unwrap();
     let other = Fixture::new();
     other.open().close().unwrap();
-    let rebuilt = recovery::rebuild(&other.path(), CLUSTER, GroupId(4), snapshot.path());
+    let rebuilt = recovery::rebuild(&other.path(), CLUSTER, GroupId(4), snapshot.path(), SOURCE);
     assert!(rebuilt.unwrap_err().to_string().contains("belongs to group 0"));
     assert!(other.path().join("data.mdb").exists());
 }

@@ -46,7 +46,7 @@ fn receive_copy(repair: &Repair, last: u64) -> IncomingState {
     let peer = Fixture::new();
     let store = peer.open();
     peer.apply(&store, &log_to(last));
-    let incoming = repair.incoming("").unwrap();
+    let incoming = repair.incoming("", SOURCE).unwrap();
     let mut file = fs::File::create(incoming.path()).unwrap();
     std::io::copy(&mut store.copy().unwrap(), &mut file).unwrap();
     incoming
@@ -113,8 +113,8 @@ fn a_snapshot_of_an_older_release_repairs_a_state_too() {
     let snapshot = store.build_snapshot().unwrap();
 
     let repair = begin(&fixture);
-    repair.incoming("../identity").unwrap_err();
-    let incoming = repair.incoming(&snapshot.name()).unwrap();
+    repair.incoming("../identity", SOURCE).unwrap_err();
+    let incoming = repair.incoming(&snapshot.name(), SOURCE).unwrap();
     fs::copy(snapshot.path(), incoming.path()).unwrap();
     repair.install(incoming).unwrap();
     assert_eq!(shown(&fixture.open()), expected(&log_to(11)));

@@ -11,7 +11,7 @@ use failpoints::CrashPoint;
 use openraft::EntryPayload;
 
 use super::data::{GROUP, entry, log_to, open};
-use super::fixture::{Fixture, THIS_BOOT, applied};
+use super::fixture::{Fixture, SOURCE, THIS_BOOT, applied};
 use crate::files::step::Steps;
 use crate::format::membership::log_id;
 use crate::store::{Entry, OpenOptions, Store};
@@ -80,7 +80,7 @@ impl Bloated {
         let fixture = Fixture::new();
         let sender = open(&fixture, THIS_BOOT);
         fixture.apply(&sender, &log_to(last));
-        self.fixture.wait(self.store.install(sender.build_snapshot().unwrap())).unwrap();
+        self.fixture.wait(self.store.install(sender.build_snapshot().unwrap(), SOURCE)).unwrap();
     }
 
     fn file_bytes(&self) -> u64 {
@@ -211,7 +211,7 @@ fn a_copy_is_installed_without_a_snapshot_unless_it_is_damaged() {
     for bad in [&damaged[..], &bytes[..bytes.len() / 2], &[]] {
         accept(bad).unwrap_err();
     }
-    to.wait(receiver.install_copy(accept(&bytes).unwrap())).unwrap();
+    to.wait(receiver.install_copy(accept(&bytes).unwrap(), SOURCE)).unwrap();
 
     assert_eq!(fs::read_dir(to.path().join("scratch")).unwrap().count(), 0);
     assert_has_log_to(&open(&Fixture::on_copy_of(&to.path()), "next boot"), 20);

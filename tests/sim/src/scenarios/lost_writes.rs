@@ -11,7 +11,9 @@ use crate::scene::writing::COMMIT_MAX;
 use crate::scene::{Checked, Scene, ensure};
 
 /// Elections after unclean stops.
-pub const ALL: [Scenario; 9] = [
+pub const ALL: [Scenario; 10] = [
+    Scenario::new("lost_writes_slow_holder", 3, slow_holder)
+        .about("The others wait for the node that has a write although its first vote is slow"),
     Scenario::new("lost_writes_full_restart", 3, full_restart)
         .about("After a full restart, the only node that still has a write is elected promptly"),
     Scenario::new("lost_writes_late_holder", 3, lost_writes_late_holder)
@@ -130,6 +132,20 @@ fn lost_writes_late_holder(scene: &mut Scene<'_, '_>) -> Checked {
     await_holder(scene, holder)
 }
 
+/// The holder's first election fails, and it then holds back for the longest time.
+fn slow_holder(scene: &mut Scene<'_, '_>) -> Checked {
+    let Roles { holder, .. } = lose_a_write(scene)?;
+    scene.restart_all();
+    wait_open(scene, &scene.connected())?;
+
+    Defect::SlowSync(Duration::from_millis(2_500)).inject(scene.testbed, holder);
+    scene.pass(Duration::from_secs(4))?;
+    repair(scene.testbed, holder);
+
+    elect(scene, 2 * OUTAGE_MAX, &[holder])?;
+    scene.agree_all().map(drop)
+}
+
 /// The survivor has no survey, like a node of an older release.
 fn beside_a_survivor(scene: &mut Scene<'_, '_>) -> Checked {
     let Roles { holder, forgetful, lagging } = lose_a_write(scene)?;
@@ -188,7 +204,7 @@ fn crash_with_a_passive_voter(scene: &mut Scene<'_, '_>) -> Checked {
     wait_open(scene, &[passive])?;
     Defect::NoOutbound.inject(scene.testbed, passive);
 
-    let waited = elect(scene, OUTAGE_MAX, &others)?;
+    let waited = elect(scene, 2 * OUTAGE_MAX, &others)?;
     ensure(waited > SILENCE_MAX + PROMPT, || format!("they waited only {waited:?}"))?;
     repair(scene.testbed, passive);
     scene.agree_all().map(drop)

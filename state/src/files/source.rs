@@ -1,7 +1,7 @@
 //! Remembers which node a state was copied from, in the file `copied-from` beside it.
 //!
 //! A copy has the faults of its source, so it is no second witness for it. The file stays until a
-//! majority of the other voters has been equal to the copy. All functions block on the disk.
+//! comparison has confirmed the copy. All functions block on the disk.
 
 use std::fs;
 use std::path::Path;
@@ -12,16 +12,17 @@ use disk::file::{remove_if_present, write_durably};
 
 const FILE: &str = "copied-from";
 
-/// Records the source of a copy that is about to replace the state in `folder`.
+/// Records the source of a copy. Call it just before the step that makes the copy the state.
 pub(crate) fn record(folder: &Path, source: NodeId) -> Result<(), Fault> {
     write_durably(&folder.join(FILE), source.0.to_string().as_bytes())
 }
 
 /// Returns the source of the state, unless the other voters have confirmed it since.
-pub(crate) fn read(folder: &Path) -> Option<NodeId> {
+pub fn read(folder: &Path) -> Option<NodeId> {
     fs::read_to_string(folder.join(FILE)).ok()?.parse().ok().map(NodeId)
 }
 
-pub(crate) fn forget(folder: &Path) -> Result<(), Fault> {
+/// Records that the other voters have confirmed the state.
+pub fn forget(folder: &Path) -> Result<(), Fault> {
     remove_if_present(&folder.join(FILE))
 }
