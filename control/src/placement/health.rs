@@ -1,5 +1,6 @@
 //! This node's observations of which nodes work and have free space, and where they run.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -8,6 +9,8 @@ use api::{GroupId, NodeId, majority};
 use raft::Node;
 use raft::group::view::Cluster;
 use space::Work;
+
+use super::policy::is_needed;
 
 /// How long a copy waits for a node that does not work, before another may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
@@ -51,15 +54,13 @@ impl Health {
         let own_address = node.peers.seeds().get(&node.options.name).cloned();
         health.addresses.extend(own_address.map(|address| (cluster.me, address)));
         health.zones.insert(cluster.me, node.options.zone.clone());
-        let is_fit = !node.avoids_leading() && node.space.allows(Work::Background);
-        health.fit_to_lead.extend(is_fit.then_some(cluster.me));
+        let is_fit = |id| cluster.candidate(&node.space, id).is_fit();
+        health.fit_to_lead.extend(is_fit(cluster.me).then_some(cluster.me));
+
+        let failing = topology.members().filter_map(|(id, _)| Some((id, node.failing_for(id)?)));
+        health.record_failing(topology, failing.collect());
 
         for (id, member) in topology.members() {
-            if let Some(failing_for) = node.failing_for(id) {
-                health.failing.insert(id);
-                health.record_outage(topology, id, failing_for);
-            }
-
             let Some(peer) = view.peers.get(&id) else { continue };
             health.addresses.extend(peer.current_address().map(|address| (id, address)));
             let machine = peer.contact.last_response().map(|hello| hello.machine.clone());
@@ -69,8 +70,7 @@ impl Health {
             if let Some(hello) = view.hello_response(id) {
                 health.zones.insert(id, hello.zone.parse().ok());
                 health.processes.insert(id, hello.process);
-                let is_fit = !hello.slow_disk && node.space.disks.has_headroom(id);
-                health.fit_to_lead.extend(is_fit.then_some(id));
+                health.fit_to_lead.extend(is_fit(id).then_some(id));
                 health
                     .usable_bytes
                     .insert(id, hello.free_bytes.saturating_sub(hello.reserve_bytes));
@@ -80,6 +80,26 @@ impl Health {
             health.record_outage(topology, id, peer.contact.silence(member.incarnation));
         }
         health
+    }
+
+    /// Records for how long these nodes have been failing. They still count for majorities, so only
+    /// one at a time loses its replicas (HEAL-2).
+    pub(super) fn record_failing(
+        &mut self,
+        topology: &Topology,
+        nodes: BTreeMap<NodeId, Duration>,
+    ) {
+        for (&id, &failing_for) in &nodes {
+            self.failing.insert(id);
+            self.record_outage(topology, id, failing_for);
+        }
+
+        let mut due: Vec<_> = nodes.into_iter().collect();
+        due.retain(|(id, _)| self.dead.contains(id) && is_needed(topology, *id));
+        due.sort_by_key(|(id, failing_for)| (Reverse(*failing_for), *id));
+        for (later, _) in due.iter().skip(1) {
+            self.dead.remove(later);
+        }
     }
 
     fn record_outage(&mut self, topology: &Topology, node: NodeId, outage: Duration) {

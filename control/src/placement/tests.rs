@@ -380,3 +380,19 @@ fn a_voter_of_a_group_without_a_majority_is_neither_removed_nor_drained() {
     model.health.usable_bytes.insert(voters[1], 1000);
     assert_eq!(model.mark(voters[0].0, State::Leaving), Ok(()));
 }
+
+#[test]
+fn of_two_failing_nodes_the_second_is_replaced_only_after_the_first() {
+    let mut model = Model::new(7, 5);
+    model.topology.settings.replace_after_ms = Some(60_000);
+    let voters = Vec::from_iter(model.topology.groups[&GROUP].voters.iter().copied());
+    let failing = [(voters[0], 100), (voters[1], 200)];
+    let failing = failing.map(|(id, seconds)| (id, std::time::Duration::from_secs(seconds)));
+
+    model.health.record_failing(&model.topology, failing.into());
+    assert_eq!(model.health.dead, [voters[1]].into());
+
+    model.converge();
+    model.health.record_failing(&model.topology, failing.into());
+    assert_eq!(model.health.dead, [voters[0], voters[1]].into());
+}

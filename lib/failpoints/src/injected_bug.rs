@@ -97,6 +97,18 @@ bugs! {
     /// A moving shard keeps its sequence, so its new owner assigns versions that watchers have
     /// already passed (WATCH-1).
     FreezeKeepsSequence = "freeze-keeps-sequence",
+    /// A node closes a replica or restarts although a group has no majority without it (HEAL-1).
+    RepairTakesMajority = "repair-takes-majority",
+    /// A node repairs a replica while another node does (HEAL-2).
+    RepairOutOfTurn = "repair-out-of-turn",
+    /// Nodes turn unready although most of them are at fault (HEAL-3).
+    MostNodesUnready = "most-nodes-unready",
+    /// A node restarts for a replica that it could close alone (HEAL-4).
+    RestartForOneReplica = "restart-for-one-replica",
+    /// A node that lags behind one leader turns unready (HEAL-5).
+    OnePeerIsProof = "one-peer-is-proof",
+    /// Under overload, each leader yields to the next (HEAL-6).
+    EveryLeaderYields = "every-leader-yields",
 }
 
 impl InjectedBug {

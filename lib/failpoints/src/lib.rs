@@ -6,6 +6,7 @@
 //!   calls [`CrashPoint::reached`]. Example: `RDB_CRASH_AT=log-synced:3`.
 //! * A [`preemption`] delays a task in the simulation, so that others overtake it.
 //! * Tiny [`bounds`] let the simulation fill tables and queues.
+//! * Without [`remedies`], the simulation shows whether they help.
 //! * As the [`next_release`], this build plays the other side of an upgrade.
 //!
 //! All compile to nothing without the feature `armed` and debug assertions, so a release
@@ -16,6 +17,7 @@ mod crash_point;
 mod injected_bug;
 pub mod next_release;
 pub mod preemption;
+pub mod remedies;
 
 pub use crash_point::CrashPoint;
 pub use injected_bug::InjectedBug;

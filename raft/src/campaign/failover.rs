@@ -21,8 +21,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use api::{GroupId, NodeId, majority};
-use space::{Space, Work};
+use api::{NodeId, majority};
+use fitness::successors;
 
 use crate::group::view::Cluster;
 use crate::group::{Group, Leadership};
@@ -38,7 +38,7 @@ const CHANCES: u32 = 4;
 
 /// Watches one peer, and starts elections in the groups that it led if its process dies. `turn` is
 /// the time that each candidate gets on a local network before the next one campaigns.
-pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: Duration) {
+pub(crate) async fn watch(cluster: &Cluster, peer: &Peer, turn: Duration) {
     loop {
         peer.hung_up().await;
         let view = cluster.view();
@@ -50,13 +50,13 @@ pub(crate) async fn watch(cluster: &Cluster, space: &Space, peer: &Peer, turn: D
             tracing::info!(leader = peer.name, groups = led.len(), "the leader's process ended");
             // A distant member notices later, and then needs a pre-vote and a vote.
             let turn = turn + 3 * cluster.round_trip();
-            join_all(led.iter().map(|group| elect(group, cluster, space, *id, turn))).await;
+            join_all(led.iter().map(|group| elect(group, cluster, *id, turn))).await;
         }
     }
 }
 
 /// Elects a new leader for the group, unless it already has one. Only voters campaign.
-async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, turn: Duration) {
+async fn elect(group: &Group, cluster: &Cluster, gone: NodeId, turn: Duration) {
     let mut leadership = group.leadership.clone();
     let Leadership { term, leader: Some(leader) } = *leadership.borrow_and_update() else { return };
 
@@ -71,10 +71,8 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
         return;
     }
 
-    let others = voters.into_iter().filter(|id| *id != gone);
-    let candidates = candidates(group.gid, others, |id| {
-        if id == cluster.me { !space.allows(Work::Write) } else { space.disks.is_short(id) }
-    });
+    let others = voters.into_iter().filter(|id| *id != gone).map(|id| group.candidate(id, 0));
+    let candidates: Vec<_> = successors(group.gid, others).iter().map(|other| other.id).collect();
 
     let moment = turn / CHANCES;
     let mut campaign_at = Instant::now() + turn * before(&candidates, cluster.me, None);
@@ -98,20 +96,6 @@ async fn elect(group: &Group, cluster: &Cluster, space: &Space, gone: NodeId, tu
     }
 }
 
-/// Returns the order in which voters campaign. It differs by group, to spread the leaders. Nodes
-/// that are low on disk space come last, because they would soon transfer leadership again.
-fn candidates(
-    group: GroupId,
-    others: impl Iterator<Item = NodeId>,
-    is_short: impl Fn(NodeId) -> bool,
-) -> Vec<NodeId> {
-    let mut candidates: Vec<_> = others.collect();
-    let first = group.0 as usize % candidates.len().max(1);
-    candidates.rotate_left(first);
-    candidates.sort_by_key(|id| is_short(*id));
-    candidates
-}
-
 /// Returns how many candidates campaign before `me`, counting from the start or from the one that
 /// follows `after`.
 fn before(candidates: &[NodeId], me: NodeId, after: Option<NodeId>) -> u32 {
@@ -127,16 +111,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_voter_with_a_full_disk_still_campaigns_but_last() {
-        let candidates = |group, short: &[u64]| {
-            let candidates =
-                candidates(GroupId(group), (1..5).map(NodeId), |id| short.contains(&id.0));
-            candidates.into_iter().map(|id| id.0).collect::<Vec<_>>()
-        };
-        assert_eq!(candidates(1, &[]), [2, 3, 4, 1]);
-        assert_eq!(candidates(1, &[2, 4]), [3, 1, 2, 4]);
-        assert_eq!(candidates(2, &[1, 2, 3, 4]), [3, 4, 1, 2]);
-        let all = candidates(1, &[2]).into_iter().map(NodeId).collect::<Vec<_>>();
-        assert_eq!([3, 4, 1, 2].map(|me| before(&all, NodeId(me), None)), [0, 1, 2, 3]);
+    fn turns_count_from_the_first_candidate_or_from_the_one_after_a_stale_one() {
+        let all = [3, 4, 1, 2].map(NodeId);
+        assert_eq!(all.map(|me| before(&all, me, None)), [0, 1, 2, 3]);
+        assert_eq!(all.map(|me| before(&all, me, Some(NodeId(4)))), [2, 3, 0, 1]);
     }
 }

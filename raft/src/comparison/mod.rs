@@ -17,7 +17,7 @@
 
 mod verdict;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +38,6 @@ use crate::group::Group;
 use crate::group::digests::TimedDigest;
 use crate::group::registry::GroupRegistry;
 use crate::group::view::Cluster;
-use crate::node::divergence::Divergence;
 
 /// A group is idle if no period begins within this time.
 const IDLE_TIMEOUT: Duration = PERIOD.saturating_add(Duration::from_secs(1));
@@ -49,9 +48,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// Compares the replica until it differs from a majority. Returns that majority, and the cause.
-pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String) {
+pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (BTreeSet<NodeId>, String) {
     let mut previous: Option<TimedDigest> = None;
     let mut was_different = false;
+    let mut was_outvoted = false;
     loop {
         // The other replicas have had a period to reach the index of the previous digest.
         let Some(own) = std::mem::replace(&mut previous, next_digest(group).await) else {
@@ -76,7 +76,7 @@ pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String
 
         let Some(difference) = verdict::difference(cluster.me, &parts, &others, &voters) else {
             group.digests.record_equal(own.taken_at);
-            group.digests.set_suspected(false);
+            was_outvoted = false;
             was_different = false;
             continue;
         };
@@ -87,10 +87,8 @@ pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (Divergence, String
             group.digests.record_difference(cause.clone());
         }
         match difference.majority {
-            Some(majority) if group.digests.is_suspected() => {
-                return (Divergence::Outvoted { majority }, cause);
-            }
-            majority => group.digests.set_suspected(majority.is_some()),
+            Some(majority) if was_outvoted => return (majority, cause),
+            majority => was_outvoted = majority.is_some(),
         }
         was_different = true;
     }

@@ -31,7 +31,6 @@ struct Recent {
     digests: VecDeque<TimedDigest>,
     equal_at: Option<Instant>,
     difference: Option<String>,
-    is_suspected: bool,
 }
 
 impl Digests {
@@ -45,15 +44,6 @@ impl Digests {
     /// Returns the newest digest at this log index.
     pub(crate) fn at(&self, index: u64) -> Option<TimedDigest> {
         self.0.lock().digests.iter().find(|timed| timed.digest.index == index).cloned()
-    }
-
-    /// Whether the last comparison has outvoted the replica, so that the next one decides.
-    pub(crate) fn is_suspected(&self) -> bool {
-        self.0.lock().is_suspected
-    }
-
-    pub(crate) fn set_suspected(&self, is_suspected: bool) {
-        self.0.lock().is_suspected = is_suspected;
     }
 
     /// Records that the replica was equal to all others that responded.

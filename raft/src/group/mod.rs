@@ -20,7 +20,7 @@ pub mod read_index;
 pub mod reader;
 pub mod registry;
 mod rejected;
-pub mod standing;
+mod sample;
 mod steps;
 pub mod survey;
 pub mod time;
@@ -28,8 +28,8 @@ pub mod view;
 pub mod working_clock;
 pub mod writer;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -37,6 +37,7 @@ use tokio::sync::{RwLock, Semaphore, SetOnce, watch};
 use tokio::time::Instant;
 
 use api::{Content, GroupId, NodeId, Payload, Unavailable};
+use fitness::Cause;
 use runtime::meter::{Counter, DurationHistogram};
 use space::Space;
 use state::cost::UnappliedValues;
@@ -126,6 +127,8 @@ pub struct Group {
     pub(crate) digests: Digests,
     /// Set once a leader has contradicted what the replica has committed.
     pub(crate) contradiction: SetOnce<Contradiction>,
+    /// Set once the replica is known not to have its group's data, with the details.
+    pub(crate) divergence: OnceLock<(Cause, String)>,
     /// The log's appended bytes when the last snapshot was started.
     snapshot_at_bytes: AtomicU64,
     /// Set before the replica is closed while its node keeps running.
@@ -202,6 +205,7 @@ impl Group {
             log,
             digests: Digests::default(),
             contradiction: SetOnce::new(),
+            divergence: OnceLock::new(),
             snapshot_at_bytes,
             closed: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
@@ -212,6 +216,11 @@ impl Group {
     /// and so may vote (C5).
     pub fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::SeqCst)
+    }
+
+    /// Whether other nodes may read rows from the replica.
+    pub(crate) fn serves_peers(&self) -> bool {
+        self.gid != GroupId::META && self.has_caught_up() && self.divergence.get().is_none()
     }
 
     /// Marks the replica as caught up. From now on it votes, campaigns, and serves this node's

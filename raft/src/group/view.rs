@@ -24,12 +24,12 @@ use crate::consensus::StoredMembership;
 use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::access::Remote;
-use crate::group::standing::Standing;
 use crate::identity::Adopted;
 use crate::identity::registry::{Registry, is_same_incarnation};
 use crate::transport::latency::Latency;
 use crate::transport::peers::{Peer, Peers};
-use crate::transport::report::ProgressReport;
+use fitness::ProgressReport;
+use fitness::Standing;
 
 /// This node's cluster, and its newest view of it.
 pub struct Cluster {
@@ -100,6 +100,18 @@ impl Cluster {
     /// Returns a watch on the view.
     pub fn subscribe(&self) -> watch::Receiver<Arc<View>> {
         self.view.subscribe()
+    }
+
+    /// Waits until this node may not serve the group, and returns the error for its requests.
+    pub(crate) async fn fault(&self, group: GroupId) -> Unavailable {
+        let mut views = self.subscribe();
+        loop {
+            let checked = views.borrow_and_update().standing.check_replica(group);
+            if let Err(error) = checked {
+                return error;
+            }
+            views.changed().await.expect("`self` owns the sender");
+        }
     }
 
     /// Applies `change` to the view, recomputes the derived fields, and publishes the result.

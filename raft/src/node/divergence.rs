@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use api::NodeId;
 use disk::file::{remove_if_present, sync_directory};
 use disk::{Fault, sealed};
+use fitness::Cause;
 
 const FILE: &str = "diverged";
 
@@ -62,6 +63,10 @@ impl DivergedState {
         }
         remove_if_present(&path)?;
         sync_directory(folder)
+    }
+
+    pub(crate) fn kind(&self) -> Cause {
+        if self.may_lose_writes() { Cause::Contradicted } else { Cause::Outvoted }
     }
 
     /// Whether the replica may hold acknowledged writes that its group has lost.

@@ -95,11 +95,13 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::File::open(to)?.sync_all()
 }
 
-/// Reports the folders with lost writes, and deletes the others if the disk runs low. Returns once
-/// none is left, because only a start adds any.
+/// Reports the folders with lost writes, and deletes the others if the disk runs low.
 pub(crate) async fn watch(node: Arc<Node>) {
-    while refresh(&node).await {
-        tokio::time::sleep(POLL_INTERVAL).await;
+    loop {
+        while refresh(&node).await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        node.has_kept_files.notified().await;
     }
 }
 

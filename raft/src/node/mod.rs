@@ -16,7 +16,6 @@ pub(crate) mod repairs;
 pub(crate) mod scheduler;
 pub(crate) mod scrubber;
 pub(crate) mod sizes;
-mod slowness;
 pub mod snapshot_requests;
 mod stalls;
 mod status;
@@ -29,7 +28,7 @@ use std::time::Duration;
 
 use failpoints::CrashPoint;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SetOnce, watch};
+use tokio::sync::{Notify, Semaphore, SetOnce, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -40,6 +39,7 @@ use api::snapshot::SnapshotRequested;
 use api::topology::{State, Topology};
 use api::{ClusterId, GroupId, Unavailable, version};
 use disk::{DirectoryLock, Fault};
+use fitness::{Cause, ProgressReport};
 use space::{Space, Work};
 use state::MetaView;
 
@@ -47,15 +47,13 @@ use self::claim::{Claim, StartError};
 use self::faults::Faults;
 use self::foreign::ForeignNodes;
 use self::last_check::LastCheck;
-use self::slowness::Slowness;
 use self::snapshot_requests::SnapshotRequests;
 use crate::group::registry::GroupRegistry;
-use crate::group::view::Cluster;
+use crate::group::view::{Cluster, View};
 use crate::host::clock::ClusterClock;
 use crate::identity::Adopted;
 use crate::identity::registry::Registry;
 use crate::transport::peers::Peers;
-use crate::transport::report::ProgressReport;
 
 pub use last_check::is_of_other_release;
 pub(crate) use options::MemoryShare;
@@ -86,8 +84,6 @@ pub struct Node {
     pub(crate) shrinking_until: Mutex<Option<tokio::time::Instant>>,
     /// This node's report, once its groups are open. Only the progress monitor replaces it.
     pub(crate) progress: Mutex<Option<ProgressReport>>,
-    /// When this node was last too slow for a group that it led.
-    pub(crate) slowness: Mutex<Slowness>,
     pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     scrubbed: Mutex<ScrubMetrics>,
     /// The record that the last process has left.
@@ -106,10 +102,12 @@ pub struct Node {
     pub(crate) closed_states: Mutex<BTreeMap<GroupId, ClosedState>>,
     /// The folders that keep writes which may be lost. Held only to read or replace them.
     lost_writes: Mutex<BTreeSet<String>>,
+    /// Notified when a replica's old files have been kept.
+    pub(crate) has_kept_files: Notify,
     /// What a new or wiped node waits for, until it can stand in for another node.
     joining: Mutex<Option<String>>,
     /// Why the node wants to stop cleanly and start again.
-    pub(crate) planned_restart: SetOnce<String>,
+    pub planned_restart: SetOnce<String>,
     pub(crate) draining: AtomicBool,
     /// Whether this process still asks the members if it may raise its directory's generation.
     pub(crate) is_asking: AtomicBool,
@@ -153,7 +151,6 @@ impl Node {
             space: Arc::new(space),
             shrinking_until: Mutex::default(),
             progress: Mutex::default(),
-            slowness: Mutex::default(),
             snapshot_requests: Arc::default(),
             scrubbed: Mutex::default(),
             last_check,
@@ -164,6 +161,7 @@ impl Node {
             behind: Mutex::default(),
             closed_states: Mutex::default(),
             lost_writes: Mutex::default(),
+            has_kept_files: Notify::new(),
             joining: Mutex::default(),
             planned_restart: SetOnce::new(),
             draining: AtomicBool::new(false),
@@ -207,17 +205,17 @@ impl Node {
     }
 
     /// Returns why a member does not serve requests: a backup is being restored (Y3), the cluster
-    /// version is too low (UPGRADE-4), or the node runs a second cluster, is being removed or was
-    /// removed.
+    /// version is too low (UPGRADE-4), or the node runs a second cluster, has a wrong catalogue, is
+    /// being removed or was removed.
     fn not_ready_reason(&self) -> Option<String> {
         if let Some(reason) = self.foreign.stray_reason() {
             return Some(reason.to_owned());
         }
 
         let cluster = self.member.get()?;
-        let topology = cluster.topology();
-        let verb = match topology.state(cluster.me)? {
-            State::Active | State::Draining => return self.cluster_not_ready_reason(&topology),
+        let view = cluster.view();
+        let verb = match view.topology.state(cluster.me)? {
+            State::Active | State::Draining => return self.cluster_not_ready_reason(&view),
             State::Leaving => "is being removed",
             State::Removed => "was removed",
         };
@@ -233,7 +231,14 @@ impl Node {
         ))
     }
 
-    fn cluster_not_ready_reason(&self, topology: &Topology) -> Option<String> {
+    fn cluster_not_ready_reason(&self, view: &View) -> Option<String> {
+        if view.standing.is_condemned(GroupId::META) {
+            let why = "its replica of group 0 has diverged; it restarts to replace that once it \
+                       has its turn, and all its groups have a majority without it";
+            return Some(why.to_owned());
+        }
+
+        let topology = &view.topology;
         if let Some(backup) = topology.restoring {
             return Some(format!(
                 "backup {backup} is being restored; if `rdb restore` has ended, run it again on a \
@@ -362,8 +367,7 @@ impl Node {
 
     /// Whether this node is at fault, or was recently too slow for a group that it led.
     pub fn avoids_leading(&self) -> bool {
-        self.slowness.lock().avoids_leading()
-            || self.member.get().is_some_and(|cluster| !cluster.view().standing.faults.is_empty())
+        self.member.get().is_some_and(|cluster| cluster.view().standing.avoids_leading)
     }
 
     /// Adopts the topology in the meta group's state. Fails until the bootstrap is recorded there.
@@ -441,10 +445,25 @@ impl Node {
 /// A replica whose state is being replaced.
 #[derive(Clone)]
 pub(crate) struct ClosedState {
+    pub(crate) cause: Cause,
     /// Why the state does not open. Without damage, it only takes too much space.
     pub(crate) damage: Option<String>,
     /// What the node does or waits for, for the operator.
     pub(crate) progress: String,
+}
+
+impl ClosedState {
+    pub(crate) fn new(gid: GroupId, cause: Cause, damage: Option<String>) -> Self {
+        let state = format!("the state of group {gid}");
+        let progress = match cause {
+            Cause::Damaged => format!("repairing {state}"),
+            Cause::Overgrown => format!("replacing {state}, which lacks space to catch up"),
+            Cause::Outvoted | Cause::Contradicted => {
+                format!("replacing {state}, which has diverged")
+            }
+        };
+        Self { cause, damage, progress }
+    }
 }
 
 /// The open log, and the cluster whose groups it stores.

@@ -8,7 +8,7 @@ use api::{GroupId, NodeId};
 
 use crate::node::Node;
 use crate::transport::peers::Peer;
-use crate::transport::report::{ProgressReport, Wait};
+use fitness::{ProgressReport, Wait};
 
 impl Node {
     /// Returns this node's progress report for a peer, once its groups are open.

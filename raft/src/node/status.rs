@@ -62,13 +62,13 @@ impl Node {
         diagnostics.stalls = self.stalls();
         let slow_sync = self.opened.get().and_then(|opened| opened.wal.slow_sync());
         diagnostics.slow_sync_ms = slow_sync.and_then(|took| took.as_millis().try_into().ok());
-        diagnostics.has_resigned = self.slowness.lock().has_resigned();
         diagnostics.repairs = self.faults.repairs.report(self.wall_ms());
         diagnostics.lost_writes.clone_from(&self.lost_writes.lock());
         diagnostics.zone = self.options.zone.as_ref().map(ToString::to_string);
 
         let Some(cluster) = self.member.get() else { return diagnostics };
         let view = cluster.view();
+        diagnostics.has_resigned = view.standing.has_resigned;
         for (id, member) in view.topology.members() {
             if let Some(speed) = self.peers.traffic(&member.name).slow_link() {
                 diagnostics.slow_links.insert(member.name.clone(), speed);

@@ -13,7 +13,7 @@ use api::NodeId;
 use api::wire::peer::Padding;
 use api::wire::peer::founding_client::FoundingClient;
 
-use super::links::blocked_for;
+use super::sample::blocked_for;
 use crate::group::view::{Cluster, View};
 use crate::transport::blockage::Blockage;
 use crate::transport::peers::Peer;

@@ -1,8 +1,8 @@
 //! Gives up a replica that is intact, but no longer has its group's data.
 //!
-//! No start could find that by itself. So the running node [records it](DivergedState), and
-//! restarts. The start [keeps the old files](kept_files), and leaves the replica closed until
-//! [`super::state`] has replaced it with a copy.
+//! No start could find that by itself, so the running node [records it](DivergedState). `fitness`
+//! decides when the replica is closed, or the node restarts. The replica's next opening
+//! [keeps the old files](kept_files), and [`super::state`] then replaces it with a copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,37 +26,31 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between attempts to copy the log, each of which fills the disk for a moment.
 const COPY_PAUSE: Duration = Duration::from_secs(30);
 
-/// How long a restart waits for the second comparisons of the node's other replicas.
-const OTHERS_TIMEOUT: Duration = Duration::from_secs(15);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Waits until the replica differs from a majority or a leader contradicts it, and then restarts
-/// the node.
+/// Waits until the replica differs from a majority or a leader contradicts it, and records that.
 pub(crate) async fn watch(node: Arc<Node>, cluster: Arc<Cluster>, group: Arc<Group>) {
     let (divergence, cause) = tokio::select! {
         biased;
         found = contradicted(&cluster, &group) => found,
-        found = comparison::run(&cluster, &group) => found,
-    };
-    let why = format!("the replica of group {} has diverged: {cause}", group.gid);
-    tracing::error!("{why}");
-
-    let state = DivergedState { cause, found_ms: node.wall_ms(), divergence };
-    let folder = node.state_folder(group.gid);
-    if let Err(fault) = blocking(move || state.write(&folder)).await {
-        node.fault(&fault);
-    }
-    group.digests.set_suspected(false);
-
-    // One fault often affects several groups, and a restart would begin their comparisons anew.
-    let others_are_compared = async {
-        while cluster.view().groups.values().any(|other| other.digests.is_suspected()) {
-            sleep(POLL_INTERVAL).await;
+        (majority, cause) = comparison::run(&cluster, &group) => {
+            (Divergence::Outvoted { majority }, cause)
         }
     };
-    let _found_after_the_restart = timeout(OTHERS_TIMEOUT, others_are_compared).await;
-    let _first = node.planned_restart.set(why);
+    let gid = group.gid;
+    tracing::error!(
+        "the replica of group {gid} has diverged: {cause}; it is replaced once it has its turn, \
+         and no group needs it for a majority"
+    );
+
+    let state = DivergedState { cause, found_ms: node.wall_ms(), divergence };
+    let folder = node.state_folder(gid);
+    let record = state.clone();
+    if let Err(fault) = blocking(move || record.write(&folder)).await {
+        node.fault(&fault);
+    }
+    let _once = group.divergence.set((state.kind(), state.cause.clone()));
+
+    // Replicas that wait for their turn must count as one incident (S2).
+    let _reported_at_the_opening = begin_repair(&node, gid, &state).await;
 }
 
 async fn contradicted(cluster: &Cluster, group: &Group) -> (Divergence, String) {
@@ -82,33 +76,45 @@ async fn contradicted(cluster: &Cluster, group: &Group) -> (Divergence, String) 
 /// Call this before any file is opened.
 pub(crate) async fn prepare(node: &Node) -> Result<(), RepairError> {
     let data = node.options.data.clone();
-    for (gid, folder) in blocking(move || state_folders(&data)).await {
-        let Some(state) = blocking(move || DivergedState::read(&folder)).await? else { continue };
-        let stop = |why: String| {
-            RepairError::Impossible(format!("the replica of group {gid} has diverged: {why}"))
-        };
-        let cause = state.cause.clone();
-        if !node.options.storage.auto_repair {
-            return Err(stop(format!("{cause}; set storage.auto_repair to replace it")));
-        }
-
-        // A contradiction is no incident of this node, because another node's disk has failed.
-        if !state.may_lose_writes() {
-            let faults = Arc::clone(&node.faults);
-            let cause = cause.clone();
-            blocking(move || faults.begin_repair(Part::State(gid), cause)).await.map_err(stop)?;
-        }
-
-        match keep_files(node, gid, &state).await {
-            Ok(()) => {}
-            Err(fault) if state.may_lose_writes() => return Err(stop(format!("{cause}; {fault}"))),
-            Err(fault) => tracing::warn!(group = %gid, %fault, "cannot keep the old files"),
-        }
-
-        let progress = format!("replacing the state of group {gid}, which has diverged");
-        node.closed_states.lock().insert(gid, ClosedState { damage: Some(cause), progress });
+    for (gid, _) in blocking(move || state_folders(&data)).await {
+        prepare_replica(node, gid).await?;
     }
     Ok(())
+}
+
+/// Does that for one closed replica. Only a start may keep the log of a contradicted one.
+pub(crate) async fn prepare_replica(node: &Node, gid: GroupId) -> Result<(), RepairError> {
+    let folder = node.state_folder(gid);
+    let Some(state) = blocking(move || DivergedState::read(&folder)).await? else { return Ok(()) };
+    let stop = |why: String| {
+        RepairError::Impossible(format!("the replica of group {gid} has diverged: {why}"))
+    };
+    begin_repair(node, gid, &state).await.map_err(stop)?;
+
+    let cause = state.cause.clone();
+    match keep_files(node, gid, &state).await {
+        Ok(()) => node.has_kept_files.notify_one(),
+        Err(fault) if state.may_lose_writes() => return Err(stop(format!("{cause}; {fault}"))),
+        Err(fault) => tracing::warn!(group = %gid, %fault, "cannot keep the old files"),
+    }
+
+    node.closed_states.lock().insert(gid, ClosedState::new(gid, state.kind(), Some(cause)));
+    Ok(())
+}
+
+/// Records the incident. The error says why the node must stop instead of repairing the replica.
+async fn begin_repair(node: &Node, gid: GroupId, state: &DivergedState) -> Result<(), String> {
+    let cause = state.cause.clone();
+    if !node.options.storage.auto_repair {
+        return Err(format!("{cause}; set storage.auto_repair to replace it"));
+    }
+    // A contradiction is no incident of this node, because another node's disk has failed.
+    if state.may_lose_writes() {
+        return Ok(());
+    }
+
+    let faults = Arc::clone(&node.faults);
+    blocking(move || faults.begin_repair(Part::State(gid), cause)).await
 }
 
 /// Keeps a replica's old files. If they may hold lost writes, waits until the disk has space.

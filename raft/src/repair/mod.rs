@@ -5,8 +5,7 @@
 //! damage records it, and restarts.
 //!
 //! * `state` keeps one replica closed, and rebuilds it from its own snapshot or from a peer.
-//! * `overgrown` closes a replica for that, if its state leaves no space to catch up.
-//! * `diverged` does so for an intact replica that no longer has its group's data.
+//! * `diverged` finds an intact replica that no longer has its group's data, and keeps its files.
 //! * `log` keeps all replicas closed, and makes the node join again under a new id.
 //!
 //! # Invariants
@@ -16,7 +15,6 @@
 
 pub(crate) mod diverged;
 pub(crate) mod log;
-pub(crate) mod overgrown;
 pub mod state;
 
 use std::time::Duration;

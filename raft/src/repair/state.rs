@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use api::{GroupId, NodeId};
 use disk::Fault;
+use fitness::Cause;
 use state::{OpenError, OpenOptions, Repair};
 
 use super::{RETRY_PAUSE, works_without_this_node};
@@ -71,7 +72,7 @@ pub(crate) async fn begin(node: &Node, gid: GroupId, damage: String) -> RepairEr
         return RepairError::Impossible(why);
     }
 
-    let closed = ClosedState { damage: Some(damage), progress: format!("repairing {part}") };
+    let closed = ClosedState::new(gid, Cause::Damaged, Some(damage));
     node.closed_states.lock().insert(gid, closed);
     RepairError::Unfinished
 }

@@ -237,7 +237,7 @@ impl Lookup for LookupService {
         request: Request<peer::LookupRequest>,
     ) -> Result<Response<peer::LookupResponse>, Status> {
         let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
-        if group.gid == GroupId::META || !group.has_caught_up() {
+        if !group.serves_peers() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
 

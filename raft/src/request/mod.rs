@@ -96,7 +96,7 @@ impl request_server::Request for RequestService {
         request: Request<peer::ReadRequest>,
     ) -> Result<Response<peer::ReadResponse>, Status> {
         let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
-        if group.gid == GroupId::META || !group.has_caught_up() {
+        if !group.serves_peers() {
             return Err(Status::failed_precondition("this replica does not serve row reads"));
         }
         let timeout = timeout(request.get_ref().timeout_ms);

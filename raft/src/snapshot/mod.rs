@@ -117,6 +117,10 @@ impl snapshot_server::Snapshot for SnapshotService {
         request: Request<peer::SnapshotFetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
+        if group.divergence.get().is_some() {
+            return Err(unavailable("its own replica has diverged"));
+        }
+
         let peer::SnapshotFetchRequest { route, at_least, wants_copy, verify } =
             request.into_inner();
         let with_header = |file, bytes, chunks: Self::FetchStream| {

@@ -66,7 +66,7 @@ impl Node {
     pub async fn retire(&self) {
         self.draining.store(true, Ordering::Relaxed);
         if let Some(cluster) = self.groups.cluster() {
-            transfer::transfer_all(&cluster, &self.space).await;
+            transfer::transfer_all(&cluster).await;
         }
     }
 
@@ -194,13 +194,6 @@ impl Node {
         repair::log::run(self, cluster, damage).await
     }
 
-    /// Closes each replica whose state must be replaced for its space. Its reconciler reopens it.
-    async fn close_overgrown(self: Arc<Self>, cluster: Arc<Cluster>) {
-        loop {
-            self.close_group(repair::overgrown::next(&self, &cluster).await).await;
-        }
-    }
-
     fn start_group_tasks(self: &Arc<Self>, cluster: &Arc<Cluster>, adopted: Adopted) {
         let Some(opened) = self.opened.get() else { return };
         let Ok(meta) = cluster.watch_meta() else { return };
@@ -218,8 +211,7 @@ impl Node {
 
         let peers = |view: &View| view.peers.values().cloned().collect();
         self.spawn_each(cluster, peers, |node, cluster, peer| async move {
-            let failover =
-                failover::watch(&cluster, &node.space, &peer, node.options.timers.heartbeat);
+            let failover = failover::watch(&cluster, &peer, node.options.timers.heartbeat);
             tokio::join!(biased; failover, probes::run(&cluster, &peer));
         });
 
@@ -227,15 +219,11 @@ impl Node {
         let cluster = || Arc::clone(cluster);
         self.spawn(node().follow(cluster(), meta.clone()));
         self.spawn(node().record_bootstrapped(meta));
-        self.spawn(transfer::watch_disk(node(), cluster()));
         self.spawn(idle::run(cluster(), self.options.timers));
         self.spawn(progress::run(node(), cluster(), opened.wal.clone()));
         self.spawn(scrubber::run(node(), cluster(), opened.wal.clone()));
         self.spawn(verification::keep_record(node(), cluster()));
         self.spawn(sizes::follow(node(), cluster(), opened.wal.clone()));
-        if self.options.storage.auto_repair {
-            self.spawn(node().close_overgrown(cluster()));
-        }
         self.spawn(shrinker::run(node(), cluster(), opened.wal.clone()));
         let space = Arc::clone(&self.space);
         let requests = Arc::clone(&self.snapshot_requests);

@@ -19,7 +19,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 
-use api::{Member, NodeId};
+use api::{Member, NodeId, majority};
 
 use crate::campaign;
 use crate::consensus::{Snapshot, Types, Vote};
@@ -100,14 +100,22 @@ impl NetVote<Types> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let mut ttl = option.hard_ttl();
-        // A node that is low on disk space delays its pre-vote, so that others campaign first. It
-        // leaves time for the response, because it may be the only electable node.
-        if !self.network.space.allows(space::Work::Write) {
+        // A delay lets better candidates campaign first. It leaves time for the response, because
+        // this node may be the only electable one.
+        if is_outranked(&self.network) {
             ttl /= 2;
             tokio::time::sleep(ttl).await;
         }
         campaign::request_vote(self, &request, true, ttl).await
     }
+}
+
+/// Whether another reachable voter would lead better than this node.
+fn is_outranked(Network { cluster, space, group, .. }: &Network) -> bool {
+    let own = cluster.candidate(space, cluster.me);
+    let voters = majority::ids(cluster.view().voters(*group));
+    let mut reachable = voters.into_iter().filter(|id| cluster.is_reachable(*id));
+    reachable.any(|id| cluster.candidate(space, id).outranks(&own))
 }
 
 impl NetTransferLeader<Types> for Link {

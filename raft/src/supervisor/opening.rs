@@ -16,6 +16,7 @@ use api::limits::{APPEND_ENTRIES_MAX, GROUPS_MAX};
 use api::topology::{GroupState, Phase, Topology};
 use api::{ClusterId, GroupId, NodeId};
 use disk::Fault;
+use fitness::Cause;
 use space::maps;
 
 use super::{first_membership, verification};
@@ -211,6 +212,10 @@ impl Node {
         }
         self.released(wal, gid).await;
         self.replace_contradicted(cluster, wal, gid).await?;
+        let closed_for = self.closed_states.lock().get(&gid).map(|closed| closed.cause);
+        if closed_for == Some(Cause::Outvoted) {
+            repair::diverged::prepare_replica(self, gid).await?;
+        }
 
         let flushed = wal.flushed(gid);
         let may_lack_writes = wal.was_unclean() && gid <= later.0;

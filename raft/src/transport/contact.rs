@@ -14,7 +14,7 @@ use api::wire::peer::hello_response::State;
 use api::wire::peer::{HelloResponse, Progress};
 
 use crate::transport::latency::{Latency, Samples};
-use crate::transport::report::ProgressReport;
+use fitness::ProgressReport;
 
 /// How long a progress report counts. One arrives each second even if only one side can dial.
 const REPORT_TTL: Duration = Duration::from_secs(2);

@@ -19,7 +19,6 @@ mod link_speed;
 pub mod listener;
 pub mod peers;
 mod receipts;
-pub(crate) mod report;
 pub mod tls;
 mod traffic;
 mod watchdog;

@@ -12,7 +12,8 @@
 //!   state.
 //! * [`changes`] adds and removes nodes, groups and pins through [`admin`] operations. In the end
 //!   the cluster must reach [`quiescence`], with its groups spread over the [`zones`].
-//! * In the [`liveness`] phase, a minority stays faulty and the rest must serve.
+//! * In the [`liveness`] phase, a minority stays faulty and the rest must serve. A [`twin`] run
+//!   shows whether the [`remedies`] have helped.
 //! * Some seeds also run the [`coordination`] workload, and take [`backups`].
 //! * [`one`] runs a seed and prints the result, and [`trace`] compares two runs. [`many`] runs new
 //!   seeds and the regression [`seeds`], and prints a summary.
@@ -37,6 +38,7 @@ pub mod node;
 pub mod one;
 pub mod plan;
 pub mod quiescence;
+pub mod remedies;
 pub mod replicas;
 pub mod revocable_log;
 pub mod run;
@@ -46,6 +48,7 @@ pub mod scene;
 pub mod seeds;
 pub mod testbed;
 pub mod trace;
+pub mod twin;
 pub mod watch;
 pub mod wire;
 pub mod zones;

@@ -5,13 +5,15 @@
 mod clients;
 mod defect;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::service::Check;
 use api::stall::{Stage, Stall};
-use api::{NodeId, health, majority};
+use api::{GroupId, NodeId, health, majority};
 use oracle::{Fault as FaultLine, Line};
+use raft::group::Group;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
@@ -19,6 +21,7 @@ pub use self::clients::{Leases, Prober};
 pub use self::defect::{Defect, repair, set_links};
 use crate::run;
 use crate::testbed::{Testbed, nanos};
+use crate::twin::Served;
 
 /// The promised time from a fault until clients are served again.
 pub const OUTAGE_MAX: Duration = Duration::from_secs(15);
@@ -29,13 +32,18 @@ pub const SLOW_OUTAGE_MAX: Duration = Duration::from_secs(30);
 /// How long a random run is checked after that. Scenarios cover several periods of the balancer.
 const CHECKED_FOR: Duration = Duration::from_secs(5);
 
+/// Two faulty leaders in a row, a move by the balancer, and a split vote for each.
+const ELECTIONS_MAX: u64 = 6;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// How long the run's own clients go on. Their history covers the failover.
 const LOADED_FOR: Duration = Duration::from_secs(6);
 
 /// Runs the phase on a quiescent cluster, with a random defect. It also ends the run's load.
-pub fn run(testbed: &mut Testbed<'_>) {
+///
+/// Returns what the groups have served, if the checks have passed. A twin checks nothing.
+pub fn run(testbed: &mut Testbed<'_>, is_twin: bool) -> Option<Served> {
     // After an earlier fault has healed, a node stays at fault for some seconds. A connection that
     // has lost packets stays dead until the watchdog closes it, at first without a stall.
     run::poll(testbed, |testbed| {
@@ -61,14 +69,17 @@ pub fn run(testbed: &mut Testbed<'_>) {
     let begin_ns = nanos(testbed.sim.elapsed());
 
     let checked = Trial::begin(testbed, defect, &faulty).and_then(|trial| {
+        if is_twin {
+            return Ok(trial.run_without_remedies(testbed));
+        }
         let loaded = trial.pass(testbed, LOADED_FOR);
         testbed.stage.recorder.end_run();
         loaded?;
-        trial.finish(testbed, CHECKED_FOR)
+        trial.check(testbed, CHECKED_FOR)
     });
 
     let target = format!("{defect:?} on {faulty:?}");
-    if let Err(why) = checked {
+    if let Err(why) = &checked {
         testbed.violations.push(format!("with {target}, at {:?}: {why}", testbed.sim.elapsed()));
     }
     faulty.iter().for_each(|n| repair(testbed, *n));
@@ -76,6 +87,7 @@ pub fn run(testbed: &mut Testbed<'_>) {
     let kind = "lasting".to_owned();
     let installed = !faulty.is_empty();
     testbed.stage.record(Line::Fault(FaultLine { kind, target, begin_ns, end_ns, installed }));
+    checked.ok()
 }
 
 /// Picks up to two nodes without which every group has a majority, usually leaders.
@@ -108,6 +120,26 @@ pub fn minority_of(testbed: &Testbed<'_>, candidates: Vec<usize>) -> Vec<usize> 
 
 fn id_of(testbed: &Testbed<'_>, n: usize) -> Option<NodeId> {
     Some(testbed.node(n).running()?.member.get()?.me)
+}
+
+fn open_groups(testbed: &Testbed<'_>, n: usize) -> Vec<Arc<Group>> {
+    let cluster = testbed.node(n).running().and_then(|node| node.groups.cluster());
+    cluster.map(|cluster| cluster.view().open_groups()).unwrap_or_default()
+}
+
+fn replicas_on(testbed: &Testbed<'_>, nodes: &[usize]) -> BTreeSet<(usize, GroupId)> {
+    let of_node = |&n: &usize| open_groups(testbed, n).into_iter().map(move |group| (n, group.gid));
+    nodes.iter().flat_map(of_node).collect()
+}
+
+/// Returns the highest term of each group on these nodes.
+fn terms_on(testbed: &Testbed<'_>, nodes: &[usize]) -> BTreeMap<GroupId, u64> {
+    let mut terms = BTreeMap::new();
+    for group in nodes.iter().flat_map(|n| open_groups(testbed, *n)) {
+        let highest: &mut u64 = terms.entry(group.gid).or_default();
+        *highest = group.leadership.borrow().term.max(*highest);
+    }
+    terms
 }
 
 /// Whether every node has responded to the last hello of node `n`.
@@ -148,6 +180,9 @@ pub struct Trial {
     began: Duration,
     probers: Vec<Prober>,
     leases: Leases,
+    /// The replicas that the sound nodes had, and the groups' terms, when the defect began.
+    replicas: BTreeSet<(usize, GroupId)>,
+    terms: BTreeMap<GroupId, u64>,
 }
 
 impl Trial {
@@ -165,13 +200,39 @@ impl Trial {
 
         faulty.iter().for_each(|n| defect.inject(testbed, *n));
         let began = testbed.sim.elapsed();
-        Ok(Self { defect, faulty: faulty.to_vec(), sound, began, probers, leases })
+        let replicas = replicas_on(testbed, &sound);
+        let terms = terms_on(testbed, &sound);
+        Ok(Self { defect, faulty: faulty.to_vec(), sound, began, probers, leases, replicas, terms })
+    }
+
+    fn served_from(&self) -> Duration {
+        self.began + if self.defect.stops_work() { OUTAGE_MAX } else { SLOW_OUTAGE_MAX }
+    }
+
+    fn served(&self) -> Served {
+        let mut served = Served::new();
+        for (gid, writes) in self.probers.iter().flat_map(Prober::acknowledged) {
+            *served.entry(gid).or_default() += writes;
+        }
+        served
+    }
+
+    /// Lets as much time pass as a random run checks, and returns what the groups have served.
+    fn run_without_remedies(self, testbed: &mut Testbed<'_>) -> Served {
+        failpoints::remedies::switch_off();
+        testbed.pass(LOADED_FOR);
+        testbed.stage.recorder.end_run();
+        testbed.pass((self.served_from() + CHECKED_FOR).saturating_sub(testbed.sim.elapsed()));
+        self.served()
     }
 
     /// Waits for the end of the promised outage, and then checks the cluster for `time`.
     pub fn finish(self, testbed: &mut Testbed<'_>, time: Duration) -> Result<(), String> {
-        let outage = if self.defect.stops_work() { OUTAGE_MAX } else { SLOW_OUTAGE_MAX };
-        let served_from = self.began + outage;
+        self.check(testbed, time).map(drop)
+    }
+
+    fn check(self, testbed: &mut Testbed<'_>, time: Duration) -> Result<Served, String> {
+        let served_from = self.served_from();
         self.pass(testbed, served_from.saturating_sub(testbed.sim.elapsed()))?;
         for _ in 0..time.as_secs() {
             self.pass(testbed, SECOND)?;
@@ -183,7 +244,10 @@ impl Trial {
         }
         let mut serving = self.probers.iter().filter(|prober| gets_requests(testbed, prober.node));
         serving.try_for_each(|prober| prober.check_served_from(served_from))?;
-        self.leases.check(testbed)
+        self.check_elections(testbed)?;
+
+        let served = self.served();
+        self.leases.check(testbed).map(|()| served)
     }
 
     /// Lets time pass. Health must show a problem within a second of each write that times out.
@@ -194,6 +258,7 @@ impl Trial {
             let before = testbed.sim.elapsed();
             let was_healthy = is_healthy(testbed);
             testbed.pass(SECOND.min(until.saturating_sub(before)));
+            self.check_sound_nodes(testbed)?;
 
             let failed = self.probers.iter().find(|prober| prober.has_timed_out_after(before));
             if let Some(prober) = failed.filter(|_| was_healthy && is_healthy(testbed)) {
@@ -201,6 +266,33 @@ impl Trial {
                     "a write on node {} timed out, but all is healthy",
                     prober.node
                 ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no sound node is unready, restarts or loses a replica (HEAL-4, HEAL-5).
+    fn check_sound_nodes(&self, testbed: &Testbed<'_>) -> Result<(), String> {
+        let replicas = replicas_on(testbed, &self.sound);
+        if let Some((n, gid)) = self.replicas.difference(&replicas).next() {
+            return Err(format!("HEAL-4: node {n} is sound, but has closed group {gid}"));
+        }
+
+        for &n in &self.sound {
+            let cluster = testbed.node(n).running().and_then(|node| node.groups.cluster());
+            if let Some(stage) = cluster.and_then(|cluster| cluster.view().standing.failing) {
+                return Err(format!("HEAL-5: node {n} is sound, but fails at {stage:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that leadership has settled (HEAL-6).
+    fn check_elections(&self, testbed: &Testbed<'_>) -> Result<(), String> {
+        for (gid, term) in terms_on(testbed, &self.sound) {
+            let elections = term - self.terms.get(&gid).copied().unwrap_or(term);
+            if elections > ELECTIONS_MAX {
+                return Err(format!("HEAL-6: group {gid} has had {elections} elections"));
             }
         }
         Ok(())

@@ -29,6 +29,9 @@ struct Args {
     /// Milliseconds of simulated time during which faults are injected.
     #[arg(long, default_value_t = 30_000)]
     ticks: u32,
+    /// Switches the remedies off when the lasting fault begins, and prints what was served.
+    #[arg(long, conflicts_with_all = ["seeds", "scenario"])]
+    twin: bool,
     /// Writes the history to this file.
     #[arg(long, conflicts_with = "seeds")]
     history: Option<PathBuf>,
@@ -74,9 +77,9 @@ fn main() -> ExitCode {
         }
         found => found.and_then(|(_, scenario)| scenario),
     };
-    let Args { seed, ticks, history, trace, log, .. } = args;
+    let Args { seed, ticks, twin: is_twin, history, trace, log, .. } = args;
     let is_clean = match args.seeds {
-        None => One { scenario, seed, ticks, history, trace, log }.run(),
+        None => One { scenario, seed, ticks, is_twin, history, trace, log }.run(),
         Some(seeds) => {
             let cpus = || available_parallelism().map_or(1, usize::from);
             let many = Many {

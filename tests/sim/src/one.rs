@@ -17,9 +17,9 @@ use tracing_subscriber::fmt::time::FormatTime;
 use crate::faults::ZONE_LOSSES;
 use crate::frontend::COLLECTION;
 use crate::plan::Plan;
-use crate::run;
+use crate::run::{self, RunResult};
 use crate::scenario::Scenario;
-use crate::trace;
+use crate::{trace, twin};
 
 /// Never reached. The step limit bounds a search instead, so verdicts do not depend on CPU load.
 const SEARCH_MAX: Duration = Duration::from_secs(3_600);
@@ -33,6 +33,8 @@ pub struct One {
     pub seed: u64,
     /// Milliseconds of fault injection.
     pub ticks: u32,
+    /// Whether this is the twin of another run.
+    pub is_twin: bool,
     /// Where the history is kept.
     pub history: Option<PathBuf>,
     /// Where the trace is kept.
@@ -48,15 +50,26 @@ impl One {
             let log = tracing_subscriber::fmt().with_env_filter(filter).with_timer(SimTime);
             log.with_writer(io::stderr).with_ansi(false).init();
         }
-        let memory = Path::new("/dev/shm");
-        let data = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
-        let data = data.expect("make a directory for the nodes");
+        let data = data_folder();
+        let plan = Plan::new(self.seed, self.ticks);
+        if self.is_twin {
+            let served = run::run_twin(&plan, data.path());
+            return served.inspect(|served| println!("{}", twin::line(served))).is_some();
+        }
+
         let start = Instant::now();
-        let result = match self.scenario {
+        let mut result = match self.scenario {
             Some(scenario) => scenario.run(self.seed, data.path()),
-            None => run::run(&Plan::new(self.seed, self.ticks), data.path()),
+            None => run::run(&plan, data.path()),
         };
         let took = start.elapsed();
+        if let Some(served) = &result.served {
+            result.violations.extend(twin::compare(self.seed, self.ticks, served));
+        }
+        self.report(result, took)
+    }
+
+    fn report(&self, result: RunResult, took: Duration) -> bool {
         if let Some(path) = &self.history {
             result.history.save(path).expect("write the history");
         }
@@ -99,6 +112,12 @@ impl One {
         );
         is_clean
     }
+}
+
+fn data_folder() -> tempfile::TempDir {
+    let memory = Path::new("/dev/shm");
+    let data = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
+    data.expect("make a directory for the nodes")
 }
 
 /// Whether lost writes can explain all findings. Replicas must end equal even then.

@@ -21,6 +21,7 @@ use crate::client::Client;
 use crate::injection::inject_faults;
 use crate::plan::Plan;
 use crate::testbed::Testbed;
+use crate::twin::Served;
 use crate::{coordination, liveness, quiescence, replicas, zones};
 
 /// How long a healed cluster may take until it serves and its replicas are equal.
@@ -42,6 +43,8 @@ pub struct RunResult {
     pub violations: Vec<String>,
     /// The shards in which health says in the end that acknowledged writes may be lost.
     pub shards_with_losses: ShardSet,
+    /// What the groups have served during the lasting fault, if there was one and it has passed.
+    pub served: Option<Served>,
     /// The exact event trace.
     pub trace: Vec<String>,
     /// Simulated time in all.
@@ -50,6 +53,26 @@ pub struct RunResult {
 
 /// Runs the plan in `data`, which is empty.
 pub fn run(plan: &Plan, data: &Path) -> RunResult {
+    let (mut testbed, mut backups) = run_until_healed(plan, data);
+    let mut served = None;
+    if plan.run >= LIVENESS_FROM && !testbed.ended {
+        served = liveness::run(&mut testbed, false);
+        quiesce(&mut testbed);
+    }
+
+    converge(&mut testbed, &mut backups);
+    let keys = testbed.stage.all_keys();
+    read_back(&mut testbed, &keys);
+    RunResult { served, ..into_result(testbed) }
+}
+
+/// Runs the plan's twin until the end of the lasting fault, and returns what the groups served.
+pub fn run_twin(plan: &Plan, data: &Path) -> Option<Served> {
+    let (mut testbed, _) = run_until_healed(plan, data);
+    liveness::run(&mut testbed, true)
+}
+
+fn run_until_healed<'a>(plan: &'a Plan, data: &Path) -> (Testbed<'a>, Backups) {
     disk::blocking::inline_on_this_thread();
     raft::consensus::runtime::seed_this_thread(plan.seed);
     let mut testbed = Testbed::new(plan, data);
@@ -61,14 +84,7 @@ pub fn run(plan: &Plan, data: &Path) -> RunResult {
     let mut backups = Backups::default();
     inject_faults(&mut testbed, &mut operator, &mut backups);
     heal(&mut testbed, &mut operator);
-    if plan.run >= LIVENESS_FROM && !testbed.ended {
-        liveness::run(&mut testbed);
-        quiesce(&mut testbed);
-    }
-    converge(&mut testbed, &mut backups);
-    let keys = testbed.stage.all_keys();
-    read_back(&mut testbed, &keys);
-    into_result(testbed)
+    (testbed, backups)
 }
 
 /// Ends all faults, and waits for the cluster to serve.
@@ -209,5 +225,12 @@ pub fn into_result(mut testbed: Testbed<'_>) -> RunResult {
     violations.append(&mut testbed.stage.recorder.move_into(&mut history));
     let trace = testbed.stage.trace.take();
     let shards_with_losses = testbed.shards_with_losses();
-    RunResult { history, violations, shards_with_losses, trace, simulated: testbed.sim.elapsed() }
+    RunResult {
+        history,
+        violations,
+        shards_with_losses,
+        served: None,
+        trace,
+        simulated: testbed.sim.elapsed(),
+    }
 }

@@ -18,6 +18,7 @@ use crate::disk::Backup;
 use crate::net::Up;
 use crate::node::SimNode;
 use crate::plan::{Plan, TICK};
+use crate::remedies::Remedies;
 use crate::watch::Watch;
 use crate::wire::Wire;
 
@@ -54,6 +55,7 @@ pub struct Testbed<'a> {
     /// Whether a disk has dropped synced writes.
     pub has_dropped_writes: bool,
     watch: Watch,
+    remedies: Remedies,
     /// The shards that each group has owned at some time.
     owned: BTreeMap<GroupId, ShardSet>,
     /// The nodes that are down, and when they come back.
@@ -119,6 +121,7 @@ impl<'a> Testbed<'a> {
             rng,
             has_dropped_writes: false,
             watch: Watch::default(),
+            remedies: Remedies::default(),
             owned: BTreeMap::new(),
             down: BTreeMap::new(),
             absent: (plan.initial_members..plan.syncs.len()).collect(),
@@ -156,6 +159,7 @@ impl<'a> Testbed<'a> {
         self.watch.check(self.sim.elapsed(), &self.nodes, &self.stage.trace);
         if self.is_time_to_poll() {
             self.record_owners();
+            self.remedies.check(self.sim.elapsed(), &self.nodes, &self.stage.trace);
         }
         for n in 0..self.nodes.len() {
             self.handle_fatal(n);
@@ -300,6 +304,7 @@ impl<'a> Testbed<'a> {
     /// Takes all violations, including those of the per-tick checks.
     pub fn take_violations(&mut self) -> Vec<String> {
         let mut violations = self.watch.violations().to_vec();
+        violations.extend(self.remedies.violations.iter().cloned());
         violations.extend(self.watch.contradictions_outside(&self.groups_with_losses()));
         if self.reports_loss() && !self.has_dropped_writes {
             violations.push(format!("no disk dropped a write, but health says: {LOSS_PROBLEM}"));

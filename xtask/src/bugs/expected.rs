@@ -55,8 +55,11 @@ const fn units(crate_folder: &'static str, name: &'static str) -> Layer {
 /// The test that runs the log's scripts, and prints those whose output differs.
 const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_and_on_lmdb");
 
+/// The same for the scripts of `fitness`, each of which is named after its file.
+const RULES: Layer = test("fitness", "scripts", "every_script_holds");
+
 /// Every bug. `tidy` compares this with the list in `failpoints`.
-pub(crate) const EXPECTED: [Expected; 27] = [
+pub(crate) const EXPECTED: [Expected; 33] = [
     Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
         bug: "join-round-in-flight",
@@ -178,6 +181,16 @@ pub(crate) const EXPECTED: [Expected; 27] = [
         layer: Layer::Scenario("cursor_follows_a_move"),
         says: &["the versions after the cursor"],
     },
+    Expected { bug: "repair-takes-majority", layer: RULES, says: &["HEAL-1:"] },
+    Expected { bug: "repair-out-of-turn", layer: RULES, says: &["HEAL-2:"] },
+    Expected { bug: "most-nodes-unready", layer: RULES, says: &["HEAL-3:"] },
+    Expected {
+        bug: "restart-for-one-replica",
+        layer: RULES,
+        says: &["n3 restarts for group 1 (outvoted)"],
+    },
+    Expected { bug: "one-peer-is-proof", layer: RULES, says: &["scripts/lag"] },
+    Expected { bug: "every-leader-yields", layer: RULES, says: &["scripts/overload"] },
 ];
 
 impl fmt::Display for Expected {

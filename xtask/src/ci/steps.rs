@@ -24,6 +24,7 @@ const PRODUCT: &[&str] = &[
     "client/",
     "cmd/",
     "control/",
+    "fitness/",
     "gateway/",
     "lib/",
     "raft/",
@@ -38,7 +39,7 @@ const PRODUCT: &[&str] = &[
 
 /// The crates that run in the simulation.
 const SIMULATED: &[&str] =
-    &["api/", "control/", "lib/", "raft/", "space/", "state/", "wal/", "Cargo."];
+    &["api/", "control/", "fitness/", "lib/", "raft/", "space/", "state/", "wal/", "Cargo."];
 
 /// The files that build, start and check nodes. They can affect every step that runs the programs.
 pub(super) const HARNESS: &[&str] =

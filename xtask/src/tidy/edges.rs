@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 38] = [
+const CRATES: [Crate; 39] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -35,6 +35,7 @@ const CRATES: [Crate; 38] = [
     Crate { name: "platform", uses: &[], tests_use: &[] },
     Crate { name: "disk", uses: &["api", "failpoints", "platform"], tests_use: &[] },
     Crate { name: "space", uses: &["api", "disk", "failpoints"], tests_use: &[] },
+    Crate { name: "fitness", uses: &["api", "failpoints"], tests_use: &[] },
     Crate { name: "wal", uses: &["api", "disk", "failpoints", "runtime"], tests_use: &["fuzz"] },
     Crate {
         name: "state",
@@ -49,6 +50,7 @@ const CRATES: [Crate; 38] = [
             "dial",
             "disk",
             "failpoints",
+            "fitness",
             "runtime",
             "space",
             "state",
@@ -131,6 +133,7 @@ const CRATES: [Crate; 38] = [
             "control",
             "disk",
             "failpoints",
+            "fitness",
             "oracle",
             "raft",
             "runtime",

@@ -15,9 +15,9 @@ use crate::relative;
 use crate::tree::Text;
 
 /// The folders at the root that hold the product: its crates, the console and the Python client.
-const PRODUCT: [&str; 13] = [
-    "api", "client", "cmd", "console", "control", "gateway", "lib", "python", "raft", "server",
-    "space", "state", "wal",
+const PRODUCT: [&str; 14] = [
+    "api", "client", "cmd", "console", "control", "fitness", "gateway", "lib", "python", "raft",
+    "server", "space", "state", "wal",
 ];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
@@ -41,7 +41,6 @@ const LAYERED: &[Layered] = &[
             "identity",
             "group",
             "node",
-            "progress",
             "campaign",
             "replication",
             "snapshot",
@@ -49,6 +48,7 @@ const LAYERED: &[Layered] = &[
             "comparison",
             "membership",
             "repair",
+            "progress",
             "supervisor",
         ],
     },

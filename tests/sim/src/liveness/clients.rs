@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use crate::node::{EPOCH_MS, millis};
 use crate::scene::calls::{LONG_CALL, get, put};
 use crate::testbed::Testbed;
+use crate::twin::Served;
 
 const ROWS: &str = "liveness";
 const LEASES: &str = "liveness-leases";
@@ -37,6 +38,7 @@ struct ProbeResults {
     /// When a write last timed out.
     last_timeout: Option<Duration>,
     last_success: Duration,
+    acknowledged: Served,
     last_failure: Option<(Duration, RequestError)>,
 }
 
@@ -63,7 +65,8 @@ impl Prober {
         let meta = testbed.meta();
         let key_in = |gid: &GroupId| {
             let mut keys = (0..10_000).map(|number: u32| number.to_string());
-            keys.find(|key| meta.owner(Layout::Hashed.shard(ROWS, key.as_bytes())) == Some(*gid))
+            let shard = |key: &String| Layout::Hashed.shard(ROWS, key.as_bytes());
+            Some((*gid, keys.find(|key| meta.owner(shard(key)) == Some(*gid))?))
         };
         let keys = Vec::from_iter(meta.groups.iter().filter_map(key_in));
 
@@ -71,7 +74,7 @@ impl Prober {
         let shared = Arc::downgrade(&results);
         testbed.node(n).call(async move |control| {
             let value = "v".repeat(VALUE_BYTES);
-            for key in keys.iter().cycle().skip(n) {
+            for (gid, key) in keys.iter().cycle().skip(n) {
                 let Some(results) = shared.upgrade() else { return };
                 let now = || turmoil::sim_elapsed().unwrap_or_default();
 
@@ -80,6 +83,10 @@ impl Prober {
                 let written = control.write(call_at(began), write).await;
                 if written.is_err() && now() >= began + LONG_CALL.timeout {
                     results.lock().last_timeout = Some(now());
+                }
+
+                if written.is_ok() {
+                    *results.lock().acknowledged.entry(*gid).or_default() += 1;
                 }
 
                 let result = match written {
@@ -94,6 +101,11 @@ impl Prober {
             }
         });
         Self { node: n, results }
+    }
+
+    /// Returns how many of its writes each group has acknowledged.
+    pub fn acknowledged(&self) -> Served {
+        self.results.lock().acknowledged.clone()
     }
 
     /// Whether a write has timed out after `time`.

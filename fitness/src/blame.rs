@@ -10,12 +10,12 @@ use api::majority::{self, Voters};
 use api::stall::Stage;
 use api::{GroupId, NodeId};
 
-use super::TICK;
-use crate::transport::report::{ProgressReport, Wait};
+use crate::limits::{Limits, TICK};
+use crate::report::{ProgressReport, Wait};
 
 /// The other voters of one group whose reports are recent.
 #[derive(Default)]
-pub(super) struct Witnesses(BTreeMap<NodeId, Witness>);
+pub(crate) struct Witnesses(BTreeMap<NodeId, Witness>);
 
 #[derive(Clone, Copy, Default)]
 struct Witness {
@@ -29,27 +29,30 @@ struct Witness {
 
 impl Witnesses {
     /// Takes the reports of one tick.
-    pub(super) fn sample<'r>(
+    pub(crate) fn sample<'r>(
         &mut self,
         group: GroupId,
         reports: impl Iterator<Item = (NodeId, &'r ProgressReport)>,
-        timeout: Duration,
+        limits: &Limits,
     ) {
-        // Voters that fail to elect a leader for this long need every node, even a stalled one.
         let disables = |wait: &Wait| match wait.stage {
             Stage::Network => true,
-            Stage::Contact => wait.waited >= 2 * timeout,
+            Stage::Contact => wait.waited >= limits.election,
             _ => false,
         };
         let extend = |time, holds| if holds { time + TICK } else { Duration::ZERO };
 
         let witnesses = reports.map(|(id, report)| {
+            // A replica that is closed or condemned has no waits, and yet does no work.
+            let takes_part = report.serves(group) || report.waits_in(group).any(|it| it.at_fault);
+            let is_able = takes_part && !report.waits_in(group).any(disables);
+
             let before = self.0.get(&id).copied().unwrap_or_default();
             let mut running = report.waits_in(group).filter(|wait| !wait.has_ended);
-            let is_served = running.all(|wait| wait.stage.is_storage());
+            let is_served = takes_part && running.all(|wait| wait.stage.is_storage());
             let storage = report.waits_in(group).filter(|wait| wait.stage.is_storage());
             let witness = Witness {
-                able_for: extend(before.able_for, !report.waits_in(group).any(disables)),
+                able_for: extend(before.able_for, is_able),
                 served_for: extend(before.served_for, is_served),
                 storage_wait: storage.map(|wait| wait.waited).max().unwrap_or_default(),
             };
@@ -60,7 +63,7 @@ impl Witnesses {
 
     /// Whether the node `me` has waited at this stage for `margin` more than twice as long as a
     /// majority of the others.
-    pub(super) fn blame(
+    pub(crate) fn blame(
         &self,
         me: NodeId,
         voters: &Voters,
@@ -103,13 +106,14 @@ mod tests {
             Wait { group: GROUP, stage, waited, at_fault: false, has_ended: false }
         };
         let reports = others.map(|waits| {
-            Some(ProgressReport { waits: waits?.iter().map(wait).collect(), ..Default::default() })
+            let waits = waits?.iter().map(wait).collect();
+            Some(ProgressReport { waits, horizons_ms: [(GROUP, 0)].into(), ..Default::default() })
         });
         let mut witnesses = Witnesses::default();
         for _ in 0..ticks {
             let named = reports.iter().zip(2..);
             let heard = named.filter_map(|(report, id)| Some((NodeId(id), report.as_ref()?)));
-            witnesses.sample(GROUP, heard, TIMEOUT);
+            witnesses.sample(GROUP, heard, &Limits::with_stall(TIMEOUT));
         }
         witnesses
     }

@@ -1,34 +1,33 @@
 //! Decides when a leader yields, because writes time out although its followers keep up.
 //!
 //! A slow link or CPU on the leader looks the same as overload, and only another leader can tell
-//! them apart. So a leader yields once. If its successor is no better, the successor stays.
+//! them apart. So a leader yields once. If its successor is no better, the successor stays
+//! (HEAL-6).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::NodeId;
+use failpoints::InjectedBug;
 
-use super::TICK;
-
-/// A leader whose writes were prompt for this long has not inherited an overload.
-const PROVEN_AFTER: Duration = Duration::from_secs(30);
+use crate::limits::{Limits, PROVEN_AFTER, TICK};
 
 /// What the leader of a group knows at one tick.
 #[derive(Default)]
-pub(super) struct Observation {
+pub(crate) struct Observation {
     /// The longest wait of a write, on any node.
-    pub(super) longest_wait: Duration,
+    pub(crate) longest_wait: Duration,
     /// The nodes on which writes wait longer than usual.
-    pub(super) waiting: BTreeSet<NodeId>,
+    pub(crate) waiting: BTreeSet<NodeId>,
     /// Whether a majority without the leader keeps up, and has a voter that has not just yielded.
-    pub(super) has_successor: bool,
+    pub(crate) has_successor: bool,
     /// Whether another voter has just yielded for the same reason.
-    pub(super) follows_a_slow_leader: bool,
+    pub(crate) follows_a_slow_leader: bool,
 }
 
 /// The time since this node became the leader of one group.
 #[derive(Default)]
-pub(super) struct Tenure {
+pub(crate) struct Tenure {
     /// For how long writes have been prompt. Once it reaches [`PROVEN_AFTER`], it stays.
     prompt_for: Duration,
     /// For how long writes have timed out since they were last prompt, and where they waited.
@@ -39,21 +38,15 @@ pub(super) struct Tenure {
 }
 
 impl Tenure {
-    /// Takes one tick's sample on the leader `me`.
-    pub(super) fn sample(
-        &mut self,
-        me: NodeId,
-        seen: Observation,
-        stall_timeout: Duration,
-        request_timeout: Duration,
-    ) {
+    /// Takes one tick's sample on the leader `me`. Returns whether it begins to yield.
+    pub(crate) fn sample(&mut self, me: NodeId, seen: Observation, limits: &Limits) -> bool {
         if self.yields() {
             self.silent_for = self.silent_for.saturating_sub(TICK);
-            return;
+            return false;
         }
-        if seen.longest_wait < stall_timeout {
+        if seen.longest_wait < limits.stall {
             *self = Self { prompt_for: self.prompt_for + TICK, ..Self::default() };
-            return;
+            return false;
         }
 
         let is_proven = self.prompt_for >= PROVEN_AFTER;
@@ -61,21 +54,23 @@ impl Tenure {
             self.prompt_for = Duration::ZERO;
         }
         self.waiting.extend(seen.waiting);
-        if seen.longest_wait >= request_timeout && seen.has_successor {
+        if seen.longest_wait >= limits.request && seen.has_successor {
             self.late_for += TICK;
         }
 
         // Writes that wait on one follower alone may wait for that follower's link.
         let is_common_cause = self.waiting.contains(&me) || self.waiting.len() > 1;
-        let may_help = is_proven || !seen.follows_a_slow_leader;
-        if self.late_for >= stall_timeout && is_common_cause && may_help {
+        let may_help =
+            is_proven || !seen.follows_a_slow_leader || InjectedBug::EveryLeaderYields.is_active();
+        if self.late_for >= limits.stall && is_common_cause && may_help {
             // If the others elect nobody in this time, they need this leader.
-            *self = Self { silent_for: 2 * stall_timeout, ..Self::default() };
+            *self = Self { silent_for: limits.election, ..Self::default() };
         }
+        self.yields()
     }
 
     /// Whether the leader sends nothing, so that the others elect another one.
-    pub(super) fn yields(&self) -> bool {
+    pub(crate) fn yields(&self) -> bool {
         !self.silent_for.is_zero()
     }
 }
@@ -95,10 +90,7 @@ mod tests {
 
     /// Returns whether the leader yields within this many seconds.
     fn yields(tenure: &mut Tenure, seconds: u32, seen: impl Fn() -> Observation) -> bool {
-        (0..5 * seconds).any(|_| {
-            tenure.sample(NodeId(1), seen(), 2 * SECOND, 5 * SECOND);
-            tenure.yields()
-        })
+        (0..5 * seconds).any(|_| tenure.sample(NodeId(1), seen(), &Limits::with_stall(2 * SECOND)))
     }
 
     #[test]

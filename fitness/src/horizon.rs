@@ -4,20 +4,17 @@
 //! quota trims that history almost at once. An entry's timestamp does not say when it may go,
 //! because a replica can take many seconds to apply it.
 
-use super::TICK;
+use crate::limits::{READ_TIME, TICK};
 
-/// How long readers get once a change is visible.
-const READ_TIME_MS: u128 = 1_000;
-
-const SAMPLES: usize = (READ_TIME_MS / TICK.as_millis()) as usize + 1;
+const SAMPLES: usize = (READ_TIME.as_millis() / TICK.as_millis()) as usize + 1;
 
 /// The group time of the last visible entry at each recent tick, oldest first.
 #[derive(Default)]
-pub(super) struct Horizon([Option<u64>; SAMPLES]);
+pub(crate) struct Horizon([Option<u64>; SAMPLES]);
 
 impl Horizon {
     /// Takes one tick's sample, which is `None` if the replica does not serve.
-    pub(super) fn sample(&mut self, visible_ms: Option<u64>) {
+    pub(crate) fn sample(&mut self, visible_ms: Option<u64>) {
         let [oldest, ..] = &mut self.0;
         *oldest = visible_ms;
         self.0.rotate_left(1);
@@ -25,7 +22,7 @@ impl Horizon {
 
     /// Returns the group time up to which readers have had their time. A replica that stops serving
     /// keeps its horizon for that long, while its requests move to other replicas.
-    pub(super) fn time_ms(&self) -> Option<u64> {
+    pub(crate) fn time_ms(&self) -> Option<u64> {
         self.0.iter().flatten().next().copied()
     }
 }

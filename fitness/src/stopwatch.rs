@@ -4,17 +4,17 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::TICK;
+use crate::limits::{Limits, REMEMBERED_MAX, TICK};
 
 /// A wait, counted in ticks. A pause of the whole process thus counts as one tick.
 #[derive(Default)]
-pub(super) struct Stopwatch {
+pub(crate) struct Stopwatch {
     now: Duration,
     /// The pending work by the tick at which it arrived, oldest first.
     arrivals: VecDeque<Arrival>,
-    pub(super) waited: Duration,
+    pub(crate) waited: Duration,
     /// The longest wait that has ended recently, and for how much longer it is remembered.
-    pub(super) recent: Duration,
+    pub(crate) recent: Duration,
     remembered_for: Duration,
 }
 
@@ -26,7 +26,7 @@ struct Arrival {
 
 impl Stopwatch {
     /// Takes one tick's sample of work that is numbered and done in order, such as log entries.
-    pub(super) fn sample(&mut self, pending: Range<u64>, timeout: Duration) -> Duration {
+    pub(crate) fn sample(&mut self, pending: Range<u64>, limits: &Limits) -> Duration {
         self.now += TICK;
         self.remembered_for = self.remembered_for.saturating_sub(TICK);
         if self.remembered_for.is_zero() {
@@ -39,14 +39,14 @@ impl Stopwatch {
         if age <= before && before >= self.recent {
             // Another replica may start the same work later, and take twice as long.
             self.recent = before;
-            self.remembered_for = before.min(REMEMBERED_MAX) + 2 * timeout;
+            self.remembered_for = before.min(REMEMBERED_MAX) + limits.recovery;
         }
         age
     }
 
     /// Samples work that is done one step at a time. `step` is the number of the pending one.
-    pub(super) fn sample_step(&mut self, step: Option<u64>, timeout: Duration) -> Duration {
-        self.sample(step.map_or(0..0, |step| step..step + 1), timeout)
+    pub(crate) fn sample_step(&mut self, step: Option<u64>, limits: &Limits) -> Duration {
+        self.sample(step.map_or(0..0, |step| step..step + 1), limits)
     }
 
     fn track(&mut self, pending: Range<u64>) {
@@ -61,21 +61,18 @@ impl Stopwatch {
     }
 
     /// Forgets the waits that have ended after this time, at the latest.
-    pub(super) fn forget_within(&mut self, time: Duration) {
+    pub(crate) fn forget_within(&mut self, time: Duration) {
         self.remembered_for = self.remembered_for.min(time);
     }
 
     /// Forgets the waits that have ended.
-    pub(super) fn forget_recent(&mut self) {
+    pub(crate) fn forget_recent(&mut self) {
         self.recent = Duration::ZERO;
     }
 }
 
 /// Ages of up to a minute are exact. Later work counts as having arrived with the last of these.
 const ARRIVALS_MAX: usize = 300;
-
-/// A hang of an hour must not excuse another node for the next hour.
-const REMEMBERED_MAX: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -85,12 +82,13 @@ mod tests {
     fn only_pending_work_that_stands_still_is_a_wait() {
         let mut stopwatch = Stopwatch::default();
         let samples = [None, None, Some(1), Some(1), Some(1), Some(2), Some(3), None];
-        let waits = samples.map(|progress| stopwatch.sample_step(progress, TICK));
+        let waits =
+            samples.map(|progress| stopwatch.sample_step(progress, &Limits::with_stall(TICK)));
         assert_eq!(waits, [0, 0, 0, 1, 2, 0, 0, 0].map(|ticks| ticks * TICK));
         assert_eq!(stopwatch.recent, 2 * TICK);
 
-        stopwatch.sample_step(None, TICK);
-        stopwatch.sample_step(None, TICK);
+        stopwatch.sample_step(None, &Limits::with_stall(TICK));
+        stopwatch.sample_step(None, &Limits::with_stall(TICK));
         assert_eq!(stopwatch.recent, Duration::ZERO);
     }
 
@@ -98,7 +96,7 @@ mod tests {
     fn work_that_advances_too_slowly_grows_old() {
         let mut stopwatch = Stopwatch::default();
         let samples = [0..2, 1..4, 2..6, 3..8, 4..10, 5..12, 11..12, 12..12];
-        let waits = samples.map(|pending| stopwatch.sample(pending, TICK));
+        let waits = samples.map(|pending| stopwatch.sample(pending, &Limits::with_stall(TICK)));
         assert_eq!(waits, [0, 1, 1, 2, 2, 3, 1, 0].map(|ticks| ticks * TICK));
     }
 
@@ -106,7 +104,7 @@ mod tests {
     fn a_lag_that_never_ends_takes_bounded_memory() {
         let mut stopwatch = Stopwatch::default();
         for end in 1..=1_000 {
-            stopwatch.sample(0..end, TICK);
+            stopwatch.sample(0..end, &Limits::with_stall(TICK));
         }
         assert_eq!((stopwatch.waited, stopwatch.arrivals.len()), (999 * TICK, ARRIVALS_MAX));
     }

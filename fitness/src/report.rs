@@ -9,39 +9,50 @@ use api::wire::peer;
 
 /// One node's waits, as it reports them to one peer.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProgressReport {
+pub struct ProgressReport {
     /// The waits that are longer than usual, ordered by group and stage.
-    pub(crate) waits: Vec<Wait>,
+    pub waits: Vec<Wait>,
     /// For how long the node's connections to that peer have been blocked.
-    pub(crate) blocked: Duration,
+    pub blocked: Duration,
     /// For each replica that serves: the group time after which its readers still need the history.
-    pub(crate) horizons_ms: BTreeMap<GroupId, u64>,
+    pub horizons_ms: BTreeMap<GroupId, u64>,
     /// For how long the node has not been ready because it is at fault.
-    pub(crate) failing_for: Duration,
+    pub failing_for: Duration,
     /// Whether the node has just yielded a group because its writes timed out.
-    pub(crate) has_just_resigned: bool,
+    pub has_just_resigned: bool,
+    /// Whether the node claims the turn to close a replica or to restart.
+    pub claims_turn: bool,
 }
 
 /// The age of the oldest pending work at one stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wait {
-    pub(crate) group: GroupId,
-    pub(crate) stage: Stage,
-    pub(crate) waited: Duration,
-    pub(crate) at_fault: bool,
+pub struct Wait {
+    /// The group whose work it is.
+    pub group: GroupId,
+    /// What the work waits for.
+    pub stage: Stage,
+    /// Its age.
+    pub waited: Duration,
+    /// Whether the node has stepped aside because of this wait.
+    pub at_fault: bool,
     /// A wait for storage is reported for a while after its end, to excuse slower replicas.
     /// So is a write that has timed out, to keep it in the status.
-    pub(crate) has_ended: bool,
+    pub has_ended: bool,
 }
 
 impl ProgressReport {
     /// Whether the node is at fault in some group.
-    pub(crate) fn has_fault(&self) -> bool {
+    pub fn has_fault(&self) -> bool {
         self.waits.iter().any(|wait| wait.at_fault)
     }
 
+    /// Whether the node's replica of the group serves.
+    pub(crate) fn serves(&self, group: GroupId) -> bool {
+        self.horizons_ms.contains_key(&group)
+    }
+
     /// Returns the waits in one group.
-    pub(crate) fn waits_in(&self, group: GroupId) -> impl Iterator<Item = &Wait> + Clone {
+    pub fn waits_in(&self, group: GroupId) -> impl Iterator<Item = &Wait> + Clone {
         self.waits.iter().filter(move |wait| wait.group == group)
     }
 }
@@ -67,6 +78,7 @@ impl From<&peer::Progress> for ProgressReport {
                 .collect(),
             failing_for: Duration::from_millis(message.failing_ms),
             has_just_resigned: message.has_just_resigned,
+            claims_turn: message.claims_turn,
         }
     }
 }
@@ -88,6 +100,7 @@ impl From<ProgressReport> for peer::Progress {
             horizons: report.horizons_ms.into_iter().map(horizon).collect(),
             failing_ms: millis(report.failing_for),
             has_just_resigned: report.has_just_resigned,
+            claims_turn: report.claims_turn,
         }
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use api::NodeId;
 use api::majority::{self, Voters};
 
-use super::TICK;
-use crate::group::view::View;
-use crate::transport::report::ProgressReport;
+use crate::input::Input;
+use crate::limits::TICK;
+use crate::report::ProgressReport;
 
 /// The links to all nodes.
 #[derive(Default)]
-pub(super) struct Links(BTreeMap<NodeId, LinkState>);
+pub(crate) struct Links(BTreeMap<NodeId, LinkState>);
 
 #[derive(Default)]
 struct LinkState {
@@ -25,46 +25,38 @@ struct LinkState {
     report: Option<Arc<ProgressReport>>,
 }
 
-/// Returns for how long connections between this node and another have been blocked, either way.
-pub(super) fn blocked_for(view: &View, id: NodeId) -> Duration {
-    let outgoing = view.peers.get(&id).map(|peer| peer.blockages.longest());
-    let incoming = view.report(id).map(|report| report.blocked);
-    outgoing.max(incoming).unwrap_or_default()
-}
-
 impl Links {
     /// Takes the sample of one tick.
-    pub(super) fn sample(&mut self, view: &View, me: NodeId) {
-        self.0.retain(|id, _| view.nodes.contains_key(id));
-        self.0.entry(me).or_default();
-        for (id, member) in &view.nodes {
-            let Some(peer) = view.peers.get(id) else { continue };
+    pub(crate) fn sample(&mut self, input: &Input) {
+        self.0.retain(|id, _| input.peers.contains_key(id));
+        self.0.insert(input.me, LinkState::default());
+        for (id, peer) in &input.peers {
             let link = self.0.entry(*id).or_default();
-            link.unheard = peer.contact.absence(member.incarnation).min(link.unheard + TICK);
+            link.unheard = peer.unheard.min(link.unheard + TICK);
             link.watched += TICK;
             // After a restart, the peer's report includes the time for which this node was down.
-            link.blocked = blocked_for(view, *id).min(link.watched);
-            link.report = view.report(*id);
+            link.blocked = peer.blocked.min(link.watched);
+            link.report.clone_from(&peer.report);
         }
     }
 
     /// Returns another node's report, if it is recent.
-    pub(super) fn report(&self, id: NodeId) -> Option<&ProgressReport> {
+    pub(crate) fn report(&self, id: NodeId) -> Option<&ProgressReport> {
         self.0.get(&id)?.report.as_deref()
     }
 
     /// Returns the recent reports of all other nodes.
-    pub(super) fn reports(&self) -> impl Iterator<Item = &ProgressReport> {
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &ProgressReport> {
         self.0.values().filter_map(|link| link.report.as_deref())
     }
 
     /// Returns for how long the link to a node has been blocked.
-    pub(super) fn blocked(&self, id: NodeId) -> Duration {
+    pub(crate) fn blocked(&self, id: NodeId) -> Duration {
         self.0.get(&id).map_or(Duration::ZERO, |link| link.blocked)
     }
 
     /// Returns for how long this node has lacked working links to a majority.
-    pub(super) fn majority_blocked(&self, voters: &Voters) -> Duration {
+    pub(crate) fn majority_blocked(&self, voters: &Voters) -> Duration {
         let of_set = |set: &BTreeSet<NodeId>| {
             let mut times: Vec<_> = set.iter().map(|id| self.blocked(*id)).collect();
             times.sort_unstable();
@@ -74,7 +66,7 @@ impl Links {
     }
 
     /// Whether this node has heard from a majority `within` this time.
-    pub(super) fn hears_majority(&self, voters: &Voters, within: Duration) -> bool {
+    pub(crate) fn hears_majority(&self, voters: &Voters, within: Duration) -> bool {
         majority::agrees(voters, |id| self.0.get(&id).is_some_and(|link| link.unheard < within))
     }
 }
