@@ -7,7 +7,7 @@
 # command thus resumes with the same backup, and a plain start cannot bootstrap an empty cluster.
 
 # Shows warnings, and what the node waits for.
-readonly restore_log=warn,raft::node=info,server::auth=error
+readonly restore_log=warn,node::shared=info,server::auth=error
 
 restore_source='' restore_identity='' restore_into='' restore_choice=() restore_flags=()
 

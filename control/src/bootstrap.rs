@@ -8,7 +8,7 @@ use api::limits::SHARDS;
 use api::service::RequestError;
 use api::topology::TopologyChange;
 use api::{MetaOperation, version};
-use raft::Router;
+use node::Router;
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::identity::Adopted;

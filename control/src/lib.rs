@@ -1,6 +1,6 @@
 //! The control plane: decides the cluster's desired state, and drives the cluster towards it.
 //!
-//! [`Control`] wraps a [`raft::Node`], and is the [`Service`](api::service::Service) that the
+//! [`Control`] wraps a [`node::Node`], and is the [`Service`](api::service::Service) that the
 //! server calls. Requests for rows pass straight through to the node's router. `coordination`
 //! builds transactions, leases and locks on the router, `watch` streams changes, and `reports`
 //! collects the status of other nodes.
@@ -42,7 +42,7 @@ mod watch;
 use std::sync::{Arc, OnceLock, Weak};
 
 use api::service::Reporter;
-use raft::{Node, Router};
+use node::{Node, Router};
 
 use crate::auth::AuthState;
 use crate::backup::schedule::Scheduler;

@@ -14,7 +14,7 @@ use api::service::RequestError;
 use api::topology::TopologyChange;
 use api::version::MINIMUM;
 use api::{GroupId, majority};
-use raft::Router;
+use node::Router;
 use raft::group::view::Cluster;
 use tokio::time::timeout;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use api::quota::QuotaUsage;
-use raft::Router;
+use node::Router;
 use raft::group::view::Cluster;
 
 use crate::control_loop::{ControlLoop, Step, throttle};

@@ -29,10 +29,10 @@ use api::{CollectionId, Content, MetaOperation};
 
 use crate::control_loop::{ControlLoop, Step, StepResult};
 use crate::sharding::lifecycle;
+use node::Router;
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
-use raft::request::router::Router;
 use state::meta::drops::DropStep;
 
 /// How many collections are fenced together. Their entries share syncs, and so do their reports.

@@ -16,7 +16,7 @@ use api::wire::peer::monitoring_client::MonitoringClient;
 use api::wire::peer::monitoring_server::Monitoring;
 use api::wire::peer::{ReportRequest, ReportResponse, report_request};
 use api::{GroupId, NodeId};
-use raft::Node;
+use node::Node;
 use raft::group::registry::{check_route, peer_name};
 use raft::group::view::Cluster;
 

@@ -33,7 +33,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Control {
-    /// Starts the node and its control plane. They run until [`raft::Node::stop`].
+    /// Starts the node and its control plane. They run until [`node::Node::stop`].
     pub fn start(self: &Arc<Self>) {
         let backup =
             BackupService { spools: Arc::clone(&self.spools), ticket: Arc::clone(&self.ticket) };

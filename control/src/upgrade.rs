@@ -21,8 +21,8 @@ use api::cluster::{FinishedUpgrade, OpenUpgrade};
 use api::service::{Call, RequestError};
 use api::topology::TopologyChange;
 use api::version::{PREVIOUS_RELEASE, latest};
+use node::{Node, Router};
 use raft::group::view::Cluster;
-use raft::{Node, Router};
 
 use crate::control_loop::{Step, StepResult};
 

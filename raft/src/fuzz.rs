@@ -31,8 +31,7 @@ use wal::Codec as _;
 use crate::consensus::codec::Codec;
 use crate::consensus::message;
 use crate::consensus::{AppendResult, Entry, EntryContent, LogId, Membership, Types, Vote};
-use crate::identity::{Adopted, Identity, InitialMember};
-use crate::membership::bootstrap;
+use crate::identity::{Adopted, Identity, InitialMember, invitation};
 use crate::request::cursor::{self, Place};
 use crate::request::query::{self, Query};
 
@@ -369,7 +368,7 @@ fn fuzz_invitations() {
     Target::new("invitations", seeds).memory(MESSAGE_MEMORY).run(|input| {
         converted(
             input,
-            |request| bootstrap::read_adopt(request).map_err(|why| why.message().to_owned()),
+            |request| invitation::read(request).map_err(|why| why.message().to_owned()),
             write,
         )
     });

@@ -1,8 +1,7 @@
-//! Runs a node's Raft groups, and all traffic between nodes.
+//! Runs Raft groups, and all traffic between nodes.
 //!
 //! openraft implements the algorithm. This crate gives it a network, a log and a state machine, and
-//! routes clients' requests through it. What the cluster should look like is decided above it, in
-//! the `control` crate.
+//! routes clients' requests through it. The process that holds the replicas is in the crate `node`.
 //!
 //! Each module imports only those in the layers before it:
 //!
@@ -10,35 +9,24 @@
 //!    [`transport`] has the authenticated connections to other nodes.
 //! 2. [`identity`] records which node and cluster a data directory belongs to.
 //! 3. [`group`] is one group's replica, and this node's view of all groups and nodes.
-//! 4. [`node`] is the state that all tasks of one process share. [`progress`] measures whether its
-//!    work advances, and decides when it steps aside.
-//! 5. [`campaign`], [`replication`], [`snapshot`], [`request`] and `comparison` are the protocols
+//! 4. [`campaign`], [`replication`], [`snapshot`], [`request`] and [`comparison`] are the protocols
 //!    between nodes, each with its sender, its receiver and its limits.
-//! 6. [`membership`] bootstraps or joins a cluster, and exchanges hellos with its nodes. [`repair`]
-//!    replaces damaged and diverged data.
-//! 7. [`supervisor`] starts and stops all of these.
+//! 5. [`start`] connects all of these to a running replica.
 
 pub mod campaign;
-mod comparison;
+pub mod comparison;
 pub mod consensus;
 #[cfg(test)]
 mod fuzz;
 pub mod group;
 pub mod host;
 pub mod identity;
-pub mod membership;
-pub mod node;
-pub mod progress;
-pub mod repair;
 pub mod replication;
 pub mod request;
 pub mod snapshot;
-pub mod supervisor;
+pub mod start;
 pub mod transport;
 
 pub use consensus::Timers;
 pub use host::storage::{OnDiskFloor, SnapshotTrigger, StorageOptions};
-pub use node::Node;
-pub use node::claim::{Claim, StartError};
-pub use node::options::{Fatal, Options, World};
 pub use request::router::{Router, Target};

@@ -44,7 +44,7 @@ pub use crate::config::merge::{Merged, Sources};
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name, data directory, seeds, timers and storage.
-    pub node: raft::Options,
+    pub node: node::Options,
     /// The options of the client API, such as request limits.
     pub server: server::Options,
     /// Whether the process stays alive, without serving, after a fault that needs an operator.

@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 use certificates::{CertificateError, Reloading};
 use control::Control;
 use futures::future::{join, join_all};
+use node::{Claim, Fatal, StartError, World};
 use raft::host::clock::{Entropy, SystemClock, SystemEntropy};
 use raft::host::storage::MachineStorage;
 use raft::transport::known_ips::KnownIps;
 use raft::transport::tls::{PeerTls, TlsTransport};
-use raft::{Claim, Fatal, StartError, World};
 use server::{Server, Tls};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
@@ -136,7 +136,7 @@ async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, 
 
     let stay_down = config.stay_down;
     let transport = Arc::new(transport(&config, peers, Arc::clone(&peer_tls)));
-    let node = raft::Node::open(claim, world(transport, stay_down))?;
+    let node = node::Node::open(claim, world(transport, stay_down))?;
     if restore.is_none() {
         restart::on_bus_error(&node).map_err(Failure::cannot("catch SIGBUS"))?;
     }
@@ -209,7 +209,7 @@ fn server_options(config: &Config) -> Result<server::Options, Failure> {
 }
 
 /// Claims the data directory. A disk that is full or unreachable may keep it waiting.
-async fn claim(options: &raft::Options) -> Result<Claim, StartError> {
+async fn claim(options: &node::Options) -> Result<Claim, StartError> {
     const RETRY_PAUSE: Duration = Duration::from_secs(5);
     let may_wait = options.storage.on_disk_floor == raft::OnDiskFloor::Wait;
     loop {
@@ -252,7 +252,7 @@ pub(crate) fn world(transport: Arc<TlsTransport>, stay_down: bool) -> World {
 }
 
 /// Passes changed seeds to the node until the runtime ends.
-pub(crate) fn follow_seeds(node: &Arc<raft::Node>, config: &Config) {
+pub(crate) fn follow_seeds(node: &Arc<node::Node>, config: &Config) {
     let node = Arc::clone(node);
     let take = move |seeds| node.set_seeds(seeds);
     tokio::spawn(seeds::follow(config.peer.seeds.clone(), config.node.seeds.clone(), take));
@@ -278,7 +278,7 @@ async fn stop_after(
 }
 
 /// Fires `stop` if the node needs a restart before anything else does.
-async fn stop_to_restart(node: &raft::Node, stop: &CancellationToken) -> Option<Stopped> {
+async fn stop_to_restart(node: &node::Node, stop: &CancellationToken) -> Option<Stopped> {
     let why = stop.run_until_cancelled(node.needs_restart()).await?;
     stop.cancel();
     Some(Stopped::ToRestart(format!("to recover: {why}")))
@@ -287,7 +287,7 @@ async fn stop_to_restart(node: &raft::Node, stop: &CancellationToken) -> Option<
 /// Stops the node if it is removed from its cluster before `stop` fires, and returns the result
 /// of its run. With `node.stay_down`, the server keeps running and tells clients the reason.
 async fn stop_if_removed(
-    node: &Arc<raft::Node>,
+    node: &Arc<node::Node>,
     stop: &CancellationToken,
     stay_down: bool,
 ) -> Option<Result<Stopped, Failure>> {
@@ -369,7 +369,7 @@ async fn stop_on_signal(mut signals: StopSignals, stop: CancellationToken) {
 }
 
 /// Transfers leadership as soon as shutdown begins, while the node is still serving.
-async fn retire(node: Arc<raft::Node>, stop: CancellationToken) {
+async fn retire(node: Arc<node::Node>, stop: CancellationToken) {
     stop.cancelled().await;
     node.retire().await;
 }

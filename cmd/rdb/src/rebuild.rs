@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::node::repair::rebuild::RebuildError;
 use api::GroupId;
-use raft::snapshot::rebuild::RebuildError;
 use tokio::net::TcpListener;
 
 use crate::config::Config;
@@ -46,7 +46,7 @@ async fn rebuild(config: Config, group: GroupId) -> Result<Exit, Failure> {
     let listener =
         TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
     let transport = Arc::new(node::transport(&config, listener, tls));
-    let rebuilt = raft::snapshot::rebuild::rebuild(&config.node, transport, group).await;
+    let rebuilt = ::node::repair::rebuild::rebuild(&config.node, transport, group).await;
     let name = rebuilt.map_err(|error| Failure::new(exit_of(&error), error))?;
     tracing::info!("group {group} will be rebuilt from {name}; you can start the node now");
     Ok(Exit::Success)

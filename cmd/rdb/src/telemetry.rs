@@ -128,7 +128,7 @@ mod tests {
                 error = "the store is closed",
                 "state machine worker failed"
             );
-            tracing::error!(target: "raft::node", "cannot open: raft stopped");
+            tracing::error!(target: "node::shared", "cannot open: raft stopped");
         });
         let log = std::fs::read_to_string(log.path()).unwrap();
         assert_eq!(log.lines().count(), 2, "{log}");

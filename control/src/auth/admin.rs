@@ -11,8 +11,8 @@ use api::auth::{AuthStore, Change, Changed};
 use api::service::{Call, RequestError};
 use api::{NodeId, Verdict};
 
+use node::Router;
 use raft::group::view::Cluster;
-use raft::request::router::Router;
 
 /// How long a change waits for all nodes to confirm that they enforce it, plus three round trips.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);

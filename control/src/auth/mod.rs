@@ -24,9 +24,9 @@ use api::{GroupId, MetaOperation};
 
 use crate::Control;
 use crate::control_loop::{ControlLoop, Step};
+use node::Node;
 use raft::group::reader::ROUND_TRIPS;
 use raft::group::view::Cluster;
-use raft::node::Node;
 use raft::request::INTERNAL_CALL;
 
 /// How often a node catches up with the meta group, and reports which tokens were used.

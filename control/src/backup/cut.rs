@@ -31,8 +31,8 @@ use api::{GroupId, NodeId, ShardSet};
 
 use super::{client, leader, spool, unavailable};
 use crate::Control;
+use node::Node;
 use raft::group::view::Cluster;
-use raft::node::Node;
 
 /// For how many round trips a leader may have to hold back proposals: two until all leaders hold,
 /// up to seven to read the meta group behind other read rounds, and three to confirm. Six is

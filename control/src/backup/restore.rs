@@ -40,9 +40,9 @@ use self::sender::{Batch, PartSender};
 use super::{client, leader, unavailable};
 use crate::sharding::lifecycle;
 use crate::{Control, minimum_version};
+use node::Node;
 use raft::group::Group;
 use raft::group::view::Cluster;
-use raft::node::Node;
 use raft::request::INTERNAL_CALL;
 
 /// The id of the restore's move. The bootstrap is config 1, so every real move has a higher id.

@@ -28,7 +28,7 @@ use archive::{
     Destination, ErrorKind, Overview, Policies, Policy, Recipient, Retention, STALL_TIMEOUT,
     StoreOptions, Stored,
 };
-use raft::Node;
+use node::Node;
 use raft::group::view::Cluster;
 
 use self::periods::{Periods, millis};

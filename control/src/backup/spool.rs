@@ -37,8 +37,8 @@ use self::file::FileSpool;
 use self::frames::{BackupEncoder, Encoder};
 use super::cut::Timeouts;
 use super::unavailable;
+use node::Node;
 use raft::group::Group;
-use raft::node::Node;
 use space::Work;
 
 /// How long a spool is kept after it was read to its end, in case the last response was lost.

@@ -13,7 +13,7 @@ use api::collection::Layout;
 use api::query::{Read, ReadOutput};
 use api::row::KeyRange;
 use api::service::{Call, Count, Counted, RequestError};
-use raft::Router;
+use node::Router;
 
 /// The most counts that are remembered, which is one for each large list in progress.
 const REMEMBERED_MAX: usize = 256;

@@ -4,7 +4,7 @@ use api::CollectionId;
 use api::collection::Layout;
 use api::query::{Query, Read, ReadOutput, Reply};
 use api::service::{LocalStore, LogPosition};
-use raft::node::Node;
+use node::Node;
 
 /// Returns `None` while the node has no cluster, or the cluster has no data group.
 pub(crate) async fn describe(node: &Node, name: &str) -> Option<LocalStore> {
@@ -16,7 +16,7 @@ pub(crate) async fn describe(node: &Node, name: &str) -> Option<LocalStore> {
 
     let mut store = LocalStore {
         position: Some(LogPosition { group: gid, term: 0, index: 0 }),
-        leader: node.live_leader(&cluster, gid),
+        leader: cluster.live_leader(gid),
         bytes_max: quota_bytes.min(node.options.storage.map_bytes as u64),
         ..LocalStore::default()
     };

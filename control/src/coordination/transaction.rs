@@ -9,7 +9,8 @@ use api::query::{QueryError, Read, ReadOutput, Reply};
 use api::service::{Call, Consistency, RequestError, Transacted, Transaction};
 use api::txn::{TxnOutcome, TxnResults};
 use api::{GroupId, Unavailable};
-use raft::{Router, Target};
+use node::Router;
+use raft::Target;
 use runtime::account::Account;
 use runtime::detached;
 

@@ -20,7 +20,7 @@ use api::{
 };
 use bytes::Bytes;
 use disk::Fault;
-use raft::Router;
+use node::Router;
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::group::writer::Origin;

@@ -20,8 +20,8 @@ use super::health::Health;
 use super::policy;
 use super::{leaders, overview};
 use crate::sharding;
+use node::Router;
 use raft::group::view::Cluster;
-use raft::request::router::Router;
 
 /// Executes an administrative operation, or only plans it.
 pub(crate) async fn execute(

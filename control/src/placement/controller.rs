@@ -5,8 +5,8 @@ use std::time::Duration;
 use api::limits::{CONTROLLERS_MAX, NODES_MAX};
 use api::topology::TopologyChange;
 
+use node::Router;
 use raft::group::view::Cluster;
-use raft::request::router::Router;
 
 /// The pause after a rejected change. The cause usually lasts until an operator adds nodes.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

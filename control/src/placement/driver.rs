@@ -18,12 +18,12 @@ use api::topology::{Phase, Placement, Topology, TopologyChange};
 use api::{NodeId, majority};
 
 use crate::control_loop::{ControlLoop, Step, StepResult};
+use node::Router;
 use raft::campaign::transfer;
 use raft::consensus::Membership;
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
-use raft::request::router::Router;
 
 /// One group's driver on one node.
 pub(crate) struct Driver<'a> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::topology::{State, Topology, TopologyChange, Zone};
 use api::{GroupId, NodeId, majority};
-use raft::Node;
+use node::Node;
 use raft::group::view::Cluster;
 use space::Work;
 

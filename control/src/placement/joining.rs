@@ -12,9 +12,9 @@ use api::cluster::Action;
 use api::service::RequestError;
 use api::topology::{Phase, Topology};
 use api::{GroupId, NodeId};
+use node::Router;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
-use raft::request::router::Router;
 
 use super::health::Health;
 use super::{overview, policy};

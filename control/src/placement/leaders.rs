@@ -24,10 +24,10 @@ use api::{GroupId, NodeId};
 use super::health::Health;
 use super::layout::Layout;
 use crate::control_loop::{ControlLoop, Step};
+use node::Node;
 use parking_lot::Mutex;
 use raft::campaign::transfer;
 use raft::group::view::Cluster;
-use raft::node::Node;
 
 /// How long leaders must have been unbalanced before they move, because a leadership transfer
 /// briefly pauses the group.

@@ -16,8 +16,8 @@ use super::health::Health;
 use super::leaders;
 use super::policy;
 use crate::sharding::{growth, progress};
+use node::Node;
 use raft::group::view::Cluster;
-use raft::node::Node;
 
 /// Builds the overview without contacting other nodes or touching the disk.
 pub(crate) fn build(node: &Node, cluster: &Cluster) -> Overview {
@@ -44,7 +44,7 @@ pub(crate) fn build(node: &Node, cluster: &Cluster) -> Overview {
         .map(|(id, record)| cluster::Removed { name: record.member.name.clone(), node_id: id.0 });
     let groups = topology.groups.iter().map(|(gid, placement)| cluster::Group {
         gid: gid.0,
-        leader: node.live_leader(cluster, *gid).map(|id| cluster.name(id)),
+        leader: cluster.live_leader(*gid).map(|id| cluster.name(id)),
         shards: owners.get(gid).map_or(0, ShardSet::len),
         state: match placement.state {
             GroupState::Forming => cluster::GroupState::Forming,

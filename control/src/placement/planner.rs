@@ -10,8 +10,8 @@ use super::health::Health;
 use super::policy;
 use crate::control_loop::{ControlLoop, Step, StepResult};
 use crate::upgrade::UpgradeWait;
+use node::Router;
 use raft::group::view::Cluster;
-use raft::request::router::Router;
 
 /// Runs the loop, whose steps act only while this node leads the meta group.
 pub(crate) async fn run(router: &Router, cluster: &Cluster, upgrade: &UpgradeWait) {

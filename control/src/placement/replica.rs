@@ -17,12 +17,12 @@ use api::topology::{Phase, ReplicaRecord, TopologyChange};
 use api::{GroupId, Unavailable};
 
 use crate::control_loop::{ControlLoop, NODE_POLL_INTERVAL, Step, StepResult};
+use node::Router;
+use node::supervisor::opening::OpenError;
 use raft::group::Group;
 use raft::group::reader::ROUND_TRIPS;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
-use raft::request::router::Router;
-use raft::supervisor::opening::OpenError;
 
 /// A replica has caught up once it can apply everything committed so far within this time, plus the
 /// round trips of a read.

@@ -12,9 +12,9 @@ use api::{ClusterId, GroupId, Incarnation, NodeId};
 use disk::Fault;
 use disk::environment::DATA_FILE;
 use disk::fault::OrFault;
+use node::shared::divergence::is_outvoted;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER, state_folders};
 use raft::identity::Identity;
-use raft::node::divergence::is_outvoted;
 use state::inspect::{self, Damage};
 use state::{LogWatermark, OpenError, OpenOptions, Repair, Store};
 

@@ -21,8 +21,8 @@ use state::MetaState;
 use super::{growth, progress};
 use crate::placement::health::Health;
 use crate::placement::policy;
+use node::Router;
 use raft::group::view::Cluster;
-use raft::request::router::Router;
 use space::maps;
 
 /// Why no group can be added if [`can_map`] is false.

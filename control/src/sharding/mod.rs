@@ -35,10 +35,10 @@ use api::reshard::Reshard;
 use api::{CommandResult, CommandResults, GroupId, MoveId, Verdict};
 
 use crate::control_loop::{ControlLoop, Step, StepResult};
+use node::Router;
 use raft::group::Group;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
-use raft::request::router::Router;
 
 /// Copying and deleting pause for this percentage of each step's duration, to leave time for
 /// clients.

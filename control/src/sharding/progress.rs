@@ -17,10 +17,10 @@ use state::MetaState;
 
 use super::policy;
 use crate::placement::health::Health;
+use node::Router;
 use raft::group::Group;
 use raft::group::access::Access;
 use raft::group::view::Cluster;
-use raft::request::router::Router;
 
 /// How long a group may take to report its shard sizes, plus the round trips to connect and call.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,7 +80,7 @@ pub(crate) async fn read_moves(router: &Router, call: Call) -> Result<Moves, Req
         return Ok(Moves::default());
     }
 
-    let permit = router.node.admin_scans.try_acquire();
+    let permit = router.node.reads.admin_scans.try_acquire();
     let _permit = permit.map_err(|_| Unavailable::Busy { group: GroupId::META })?;
     let sizes_timeout = (SIZES_TIMEOUT + 3 * cluster.round_trip()).min(call.timeout / 2);
     let fetch = |gid| async move {

@@ -20,9 +20,9 @@ use state::data::export::Export;
 use state::data::moves::Stage;
 
 use super::{is_taken, progress};
+use node::Node;
 use raft::group::Group;
 use raft::group::view::Cluster;
-use raft::node::Node;
 use raft::transport::peers::MESSAGE_BYTES_MAX;
 
 /// The approximate size of a part. The target's clients wait while a part is applied.

@@ -21,7 +21,7 @@ use api::row::KeyRange;
 use api::service::Tenant;
 use api::watch::{Event, Positions};
 use api::{CollectionId, GroupId, ShardSet};
-use raft::Node;
+use node::Node;
 use raft::request::lookup::{self, Freshness};
 use runtime::budget::{MemoryBudget, Reservation};
 

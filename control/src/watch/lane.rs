@@ -142,7 +142,7 @@ impl Lane {
                     started = Instant::now();
                     let deadline = feed::read_deadline(&node) + extra;
                     let query = query.clone();
-                    lookup::send(&node, gid, query, freshness, deadline, tenant)
+                    lookup::send(&*node, gid, query, freshness, deadline, tenant)
                 };
                 if let Some(page) = page::read(&budget, MEMORY_TIMEOUT, attempt).await {
                     return DirectRead { page, started };

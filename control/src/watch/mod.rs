@@ -33,7 +33,8 @@ use api::row::KeyRange;
 use api::service::{Call, Consistency, RequestError, Tenant, Watch, WatchRequest, WatchStream};
 use api::watch::Positions;
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
-use raft::{Node, Target};
+use node::Node;
+use raft::Target;
 use runtime::account::Account;
 use runtime::budget::MemoryBudget;
 

@@ -16,7 +16,7 @@ use api::limits::WATCH_STALL_TIMEOUT;
 use api::service::{ProgressTarget, RequestError, WatchMessage, WatchStream};
 use api::watch::{Event, Positions};
 use api::{GroupId, ShardSet, Unavailable};
-use raft::Node;
+use node::Node;
 use state::meta::ShardOwner;
 
 use super::Subject;
@@ -232,7 +232,7 @@ impl Watcher {
 }
 
 fn has_leader(node: &Node, gid: GroupId) -> bool {
-    node.cluster().is_ok_and(|cluster| node.live_leader(&cluster, gid).is_some())
+    node.cluster().is_ok_and(|cluster| cluster.live_leader(gid).is_some())
 }
 
 /// Whether this node is at fault for not serving the group, so that any other can do better.

@@ -38,7 +38,7 @@ const CHANCES: u32 = 4;
 
 /// Watches one peer, and starts elections in the groups that it led if its process dies. `turn` is
 /// the time that each candidate gets on a local network before the next one campaigns.
-pub(crate) async fn watch(cluster: &Cluster, peer: &Peer, turn: Duration) {
+pub async fn watch(cluster: &Cluster, peer: &Peer, turn: Duration) {
     loop {
         peer.hung_up().await;
         let view = cluster.view();

@@ -17,7 +17,7 @@ use crate::group::view::Cluster;
 const IDLE_TURNS: u32 = 5;
 
 /// Runs the shared timer until the node stops.
-pub(crate) async fn run(cluster: Arc<Cluster>, timers: Timers) {
+pub async fn run(cluster: Arc<Cluster>, timers: Timers) {
     let turn = timers.election_min / 2;
     let mut logs = BTreeMap::new();
     loop {

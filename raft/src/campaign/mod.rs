@@ -15,9 +15,9 @@
 //!   returns only then).
 //! * C2: a member that cannot be reached grants no pre-vote.
 
-pub(crate) mod failover;
-pub(crate) mod idle;
-pub(crate) mod survey;
+pub mod failover;
+pub mod idle;
+pub mod survey;
 pub mod transfer;
 
 use std::sync::Arc;

@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the replica's survey, if it has one, and ends it once the group has a leader.
-pub(crate) async fn run(cluster: Arc<Cluster>, group: Arc<Group>) {
+pub async fn run(cluster: Arc<Cluster>, group: Arc<Group>) {
     if !group.survey.is_running() {
         return;
     }

@@ -90,7 +90,7 @@ async fn taken_over(group: &Group, me: NodeId) {
 }
 
 /// Tries to transfer the leadership of every group that this node leads.
-pub(crate) async fn transfer_all(cluster: &Cluster) {
+pub async fn transfer_all(cluster: &Cluster) {
     let me = cluster.me;
     let mut led = Vec::new();
     for group in cluster.view().led_by(me) {
@@ -119,7 +119,7 @@ fn best_follower(group: &Group, cluster: &Cluster) -> Option<NodeId> {
 }
 
 /// Starts a transfer to a voter, and does not wait for its result.
-pub(crate) async fn start(group: &Group, cluster: &Cluster, candidate: NodeId) {
+pub async fn start(group: &Group, cluster: &Cluster, candidate: NodeId) {
     tracing::info!(
         group = %group.gid,
         candidate = cluster.name(candidate),

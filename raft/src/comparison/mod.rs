@@ -48,7 +48,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// Compares the replica until it differs from a majority. Returns that majority, and the cause.
-pub(crate) async fn run(cluster: &Cluster, group: &Group) -> (BTreeSet<NodeId>, String) {
+pub async fn run(cluster: &Cluster, group: &Group) -> (BTreeSet<NodeId>, String) {
     let mut previous: Option<TimedDigest> = None;
     let mut was_different = false;
     let mut was_outvoted = false;

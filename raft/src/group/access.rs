@@ -68,7 +68,8 @@ impl Access {
 pub struct Remote {
     pub(crate) gid: GroupId,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) writer: Arc<Writer>,
+    /// Batches this node's writes to the group.
+    pub writer: Arc<Writer>,
     pub(crate) time: GroupTime,
     pub(crate) state_bytes: AtomicU64,
     pub(crate) ended: AtomicBool,

@@ -120,7 +120,7 @@ impl Group {
     }
 
     /// Whether this replica has rejected what its leader sent last, for lack of space.
-    pub(crate) fn lacks_space(&self) -> bool {
+    pub fn lacks_space(&self) -> bool {
         self.lacks_space.load(Ordering::Relaxed)
     }
 

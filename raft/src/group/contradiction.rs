@@ -12,9 +12,9 @@ use crate::consensus::{LeaderId, LogId, Vote};
 
 /// A leader that lacks an entry which this replica has committed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Contradiction {
-    pub(crate) leader: LeaderId,
-    pub(crate) committed: LogId,
+pub struct Contradiction {
+    pub leader: LeaderId,
+    pub committed: LogId,
 }
 
 impl Group {

@@ -21,6 +21,7 @@ pub mod reader;
 pub mod registry;
 mod rejected;
 mod sample;
+mod status;
 mod steps;
 pub mod survey;
 pub mod time;
@@ -91,7 +92,7 @@ pub struct Group {
     /// The group's time, as this replica knows it.
     pub time: Arc<GroupTime>,
     /// Held only to wind or copy it.
-    pub(crate) working_clock: Mutex<WorkingClock>,
+    working_clock: Mutex<WorkingClock>,
     /// Held while a snapshot from a peer is received and installed.
     pub arrival: Arc<Semaphore>,
     /// The last candidate whose log was shorter than this member's.
@@ -120,15 +121,15 @@ pub struct Group {
     pub(crate) commit_demand: CommitDemand,
     shared: Arc<Shared>,
     /// A reader of the replica's log.
-    pub(crate) log: LogReader,
+    pub log: LogReader,
     /// Whether the log had entries beyond the first membership when it was opened.
     pub(crate) opened_with_entries: bool,
     /// The replica's recent digests, and how they compare with those of the others.
     pub(crate) digests: Digests,
     /// Set once a leader has contradicted what the replica has committed.
-    pub(crate) contradiction: SetOnce<Contradiction>,
+    pub contradiction: SetOnce<Contradiction>,
     /// Set once the replica is known not to have its group's data, with the details.
-    pub(crate) divergence: OnceLock<(Cause, String)>,
+    pub divergence: OnceLock<(Cause, String)>,
     /// The log's appended bytes when the last snapshot was started.
     snapshot_at_bytes: AtomicU64,
     /// Set before the replica is closed while its node keeps running.
@@ -233,6 +234,11 @@ impl Group {
     /// Whether the replica's survey lets it vote for a candidate with this last log id (C7).
     pub(crate) fn may_vote_for(&self, last_log_id: Option<LogId>) -> bool {
         self.survey.allows(last_log_id, self.shared.cluster.view().voters(self.gid))
+    }
+
+    /// Whether the replica has heard no leader since an unclean stop.
+    pub fn is_surveying(&self) -> bool {
+        self.survey.is_running()
     }
 
     /// Whether the replica's last election is slow, and may still succeed.
@@ -389,6 +395,11 @@ impl Group {
         self.time.peek(term, self.clock_ms())
     }
 
+    /// Lets the clock of the leases run for `time`. An outage before earns at least `grace_min`.
+    pub fn wind_clock(&self, time: Duration, grace_min: Duration) {
+        self.working_clock.lock().wind(time, grace_min);
+    }
+
     /// Returns a copy of the clock that times this replica's leases. Read it at once.
     pub fn working_clock(&self) -> WorkingClock {
         self.working_clock.lock().clone()
@@ -419,6 +430,10 @@ impl Group {
     /// Whether this replica leads, or has accepted the last message that a leader sent it.
     pub fn is_replicating(&self) -> bool {
         self.leader() == Some(self.shared.cluster.me) || self.last_contact.lock().is_some()
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.shared.cluster.round_trip()
     }
 
     /// Returns the current leader, as far as this node knows.

@@ -18,9 +18,14 @@ use crate::transport::{Connection, PeerName};
 /// Finds groups for incoming messages. It holds the cluster from when the node's groups are open
 /// until the node stops.
 #[derive(Default)]
-pub struct GroupRegistry(pub(crate) ArcSwapOption<Cluster>);
+pub struct GroupRegistry(ArcSwapOption<Cluster>);
 
 impl GroupRegistry {
+    /// Accepts messages for the cluster's groups from now on, or with `None` no longer.
+    pub fn set(&self, cluster: Option<Arc<Cluster>>) {
+        self.0.store(cluster);
+    }
+
     /// Returns the cluster, while this node accepts messages for its groups.
     pub fn cluster(&self) -> Option<Arc<Cluster>> {
         self.0.load_full()
@@ -91,7 +96,7 @@ pub fn peer_name<T>(request: &Request<T>) -> Result<PeerName, Status> {
 }
 
 /// Returns the connection that a request came on.
-pub(crate) fn connection<T>(request: &Request<T>) -> Result<&Connection, Status> {
+pub fn connection<T>(request: &Request<T>) -> Result<&Connection, Status> {
     let no_certificate = || Status::permission_denied("connection has no client certificate");
     request.extensions().get().ok_or_else(no_certificate)
 }

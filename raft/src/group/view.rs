@@ -38,7 +38,7 @@ pub struct Cluster {
     /// This node's id.
     pub me: NodeId,
     /// Why the node must stop, once a replica has found that it lost acknowledged entries.
-    pub(crate) lost_entries: watch::Sender<Option<String>>,
+    pub lost_entries: watch::Sender<Option<String>>,
     /// `None` in a tool that only fetches from the nodes.
     registry: Option<Arc<Registry>>,
     peers: Arc<Peers>,
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// Makes messages name this process, and rejects those of processes that `registry` lacks.
-    pub(crate) fn with_registry(self, registry: Arc<Registry>) -> Self {
+    pub fn with_registry(self, registry: Arc<Registry>) -> Self {
         Self { registry: Some(registry), ..self }
     }
 
@@ -135,6 +135,28 @@ impl Cluster {
                 (*id, peer)
             });
             view.peers = peers.collect();
+        });
+    }
+
+    /// Publishes this node's new standing.
+    pub fn set_standing(&self, standing: Standing) {
+        self.update(|view| view.standing = standing);
+    }
+
+    /// Publishes a topology that this node has persisted, unless it has a newer one already.
+    pub fn set_topology(&self, topology: Arc<Topology>) {
+        self.update(|view| {
+            if topology.version > view.topology.version {
+                view.topology = topology;
+            }
+        });
+    }
+
+    /// Drops all groups and routes. They hold the cluster, so they would never be freed otherwise.
+    pub fn clear(&self) {
+        self.update(|view| {
+            view.groups.clear();
+            view.remotes.clear();
         });
     }
 
@@ -226,7 +248,7 @@ impl Cluster {
 
     /// Returns the removed nodes that have not joined again, but are still among this node's seeds
     /// or in `initial_members`.
-    pub(crate) fn removed_seeds(&self, initial_members: &[String]) -> BTreeSet<String> {
+    pub fn removed_seeds(&self, initial_members: &[String]) -> BTreeSet<String> {
         let topology = self.topology();
         let seeds = self.peers.seeds();
         let mut names: BTreeSet<_> =
@@ -289,6 +311,14 @@ impl Cluster {
         self.access(group).ok()?.leader()
     }
 
+    /// Returns a group's leader for reports, unless it or its majority has fallen silent.
+    ///
+    /// Raft remembers a leader until a new term begins, and with pre-votes no term begins without a
+    /// majority.
+    pub fn live_leader(&self, gid: GroupId) -> Option<NodeId> {
+        self.leader(gid).filter(|_| !self.view().standing.leaderless.contains(&gid))
+    }
+
     /// The connections to another node, unless its release is too old to take part (UPGRADE-3).
     pub fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         self.view.borrow().peers.get(&id).filter(|peer| !peer.contact.is_too_old()).cloned()
@@ -334,12 +364,12 @@ impl View {
     }
 
     /// Returns another node's progress report, if it is recent.
-    pub(crate) fn report(&self, id: NodeId) -> Option<Arc<ProgressReport>> {
+    pub fn report(&self, id: NodeId) -> Option<Arc<ProgressReport>> {
         self.peers.get(&id)?.contact.report(self.nodes.get(&id)?.incarnation)
     }
 
     /// Returns the group's local replica, if it is ready to serve requests.
-    pub(crate) fn serving(&self, group: GroupId) -> Option<&Arc<Group>> {
+    pub fn serving(&self, group: GroupId) -> Option<&Arc<Group>> {
         let replica = self.groups.get(&group).filter(|_| !self.standing.bypasses(group));
         replica.filter(|replica| group == GroupId::META || replica.has_caught_up())
     }

@@ -1,6 +1,6 @@
 //! A clock that stops while a replica's group does not work. Leases are timed by it.
 //!
-//! The [progress monitor](crate::progress) winds it at each tick at which renewals can be served,
+//! Its node winds it at each tick at which renewals can be served,
 //! and it then runs for a short time. So it also stops if the whole process is paused.
 //!
 //! # Invariants

@@ -199,7 +199,7 @@ impl Writer {
     }
 
     /// Returns the numbers of the writes since the last one that got a definite result.
-    pub(crate) fn unresolved(&self) -> Range<u64> {
+    pub fn unresolved(&self) -> Range<u64> {
         self.writes.resolved.load(Ordering::Relaxed)..self.writes.arrived.load(Ordering::Relaxed)
     }
 
@@ -212,7 +212,7 @@ impl Writer {
     }
 
     /// Returns the wait of the last write that timed out, until as much time has passed again.
-    pub(crate) fn recent_timeout(&self) -> Duration {
+    pub fn recent_timeout(&self) -> Duration {
         let recent = self.timed_out.lock().filter(|(at, waited)| at.elapsed() < *waited);
         recent.map_or(Duration::ZERO, |(_, waited)| waited)
     }

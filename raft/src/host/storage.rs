@@ -41,7 +41,7 @@ pub fn environment_folders(data: &Path) -> Vec<PathBuf> {
 }
 
 /// Runs work on the node's files, off the async threads.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     disk::blocking::run(work).await.expect("file work does not panic")
 }
 

@@ -14,8 +14,9 @@
 //!   detects the other cases when it opens the log.
 
 pub mod generations;
+pub mod invitation;
 pub mod registry;
-pub(crate) mod rejoin;
+pub mod rejoin;
 
 use std::fs;
 use std::io;

@@ -39,8 +39,9 @@ pub struct Registry {
     /// Lets one write run at a time, so that a hung disk does not use up the blocking pool.
     turn: Arc<Semaphore>,
     /// Advances with each finished write.
-    pub(crate) writes: WorkMeter,
-    pub(crate) adopted: watch::Sender<Option<Adopted>>,
+    pub writes: WorkMeter,
+    /// The cluster that this directory belongs to, once it has one.
+    pub adopted: watch::Sender<Option<Adopted>>,
     on_fault: Box<dyn Fn(&Fault) + Send + Sync>,
 }
 
@@ -84,7 +85,7 @@ impl Registry {
 
     /// Joins a cluster, durably. Fails if this node belongs to another cluster, or if the
     /// invitation is for another incarnation (F3).
-    pub(crate) fn adopt(&self, new: Adopted) -> Result<(), String> {
+    pub fn adopt(&self, new: Adopted) -> Result<(), String> {
         let _guard = self.writing.lock();
         let mut identity = self.identity();
         let me = new.topology().nodes.remove(&new.node_id).map(|node| node.member);
@@ -125,24 +126,24 @@ impl Registry {
     }
 
     /// Records durably that the next start deletes this node's data, and joins that cluster again.
-    pub(crate) fn begin_rejoin(&self, cluster_id: ClusterId) -> Result<(), String> {
+    pub fn begin_rejoin(&self, cluster_id: ClusterId) -> Result<(), String> {
         let rejoin = Rejoin { cluster_id, removed: self.identity().incarnation };
         self.or_report(rejoin.store(&self.data))
     }
 
     /// Records durably that this node joins a running cluster.
-    pub(crate) fn begin_join(&self) -> Result<(), String> {
+    pub fn begin_join(&self) -> Result<(), String> {
         self.or_report(disk::file::write_durably(&self.data.join(JOINING_FILE), &[]))
     }
 
     /// Whether a join has begun and not finished, in this process or an earlier one.
-    pub(crate) fn is_joining(&self) -> Result<bool, Fault> {
+    pub fn is_joining(&self) -> Result<bool, Fault> {
         let path = self.data.join(JOINING_FILE);
         path.try_exists().or_fault("stat file", &path)
     }
 
     /// Records that the join has finished. If a crash undoes that, the next start checks again.
-    pub(crate) fn finish_join(&self) -> Result<(), String> {
+    pub fn finish_join(&self) -> Result<(), String> {
         self.or_report(disk::file::remove_if_present(&self.data.join(rejoin::FILE)))?;
         self.or_report(disk::file::remove_if_present(&self.data.join(JOINING_FILE)))
     }
@@ -162,12 +163,12 @@ impl Registry {
     }
 
     /// Marks this directory as an old copy, so that peers also reject it at later starts.
-    pub(crate) fn mark_as_old(&self) -> Result<(), String> {
+    pub fn mark_as_old(&self) -> Result<(), String> {
         self.or_report(self.generations.lock().reset())
     }
 
     /// Checks another member's generation, and persists it if it is the newest so far.
-    pub(crate) fn check_generation(&self, reported: Generation) -> Result<GenerationCheck, String> {
+    pub fn check_generation(&self, reported: Generation) -> Result<GenerationCheck, String> {
         let mut generations = self.generations.lock();
         let checked = self.or_report(generations.observe(reported))?;
         generations.met().clone_into(&mut self.met.lock());
@@ -175,7 +176,7 @@ impl Registry {
     }
 
     /// Returns the newest generation that was seen from a member's directory.
-    pub(crate) fn recorded(&self, incarnation: Incarnation) -> Option<Generation> {
+    pub fn recorded(&self, incarnation: Incarnation) -> Option<Generation> {
         self.met.lock().iter().find(|met| met.incarnation == incarnation).copied()
     }
 
@@ -186,12 +187,12 @@ impl Registry {
     }
 
     /// Returns the known generations of all members, including this node.
-    pub(crate) fn generations(&self) -> Vec<Generation> {
+    pub fn generations(&self) -> Vec<Generation> {
         [self.met.lock().as_slice(), &[self.generation()]].concat()
     }
 
     /// Runs `work` on the blocking pool, because it may wait for the disk.
-    pub(crate) async fn write<T: Send + 'static>(
+    pub async fn write<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
@@ -223,7 +224,7 @@ impl Registry {
 }
 
 /// Returns false if the node's disk was wiped between the two observations (F4).
-pub(crate) fn is_same_incarnation(one: Incarnation, other: Incarnation) -> bool {
+pub fn is_same_incarnation(one: Incarnation, other: Incarnation) -> bool {
     one == other || ignores_wipes()
 }
 

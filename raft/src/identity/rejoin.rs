@@ -41,7 +41,7 @@ impl Rejoin {
 }
 
 /// Deletes the data of the node `name` if a rejoin has begun, and returns the cluster to join.
-pub(crate) fn resume(
+pub fn resume(
     data: &Path,
     name: &str,
     new_incarnation: impl FnOnce() -> Incarnation,

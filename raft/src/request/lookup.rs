@@ -24,9 +24,9 @@ use state::Interrupt;
 use crate::group::Group;
 use crate::group::access::Access;
 use crate::group::view::Cluster;
-use crate::node::Node;
-use crate::node::scheduler::{self, ReadClass, ReadJob};
+use crate::request::LocalNode;
 use crate::request::reply_limit::{self, ReplyLimit};
+use crate::request::scheduler::{self, ReadClass, ReadJob};
 
 /// The largest reply. It holds the events of the largest revision, with old and new values.
 const REPLY_BYTES_MAX: usize = 256 << 20;
@@ -63,7 +63,7 @@ pub fn memory_bytes(result: &Result<QueryResult, Unavailable>) -> usize {
 
 /// Sends one attempt of a query to a group.
 pub async fn send(
-    node: &Node,
+    node: &impl LocalNode,
     gid: GroupId,
     query: Query,
     freshness: Freshness,
@@ -77,7 +77,7 @@ pub async fn send(
     let _admitted = if is_short || tenant == Tenant::Feed {
         None
     } else {
-        Some(Box::pin(node.reads.admit(job)).await?)
+        Some(Box::pin(node.reads().scheduler.admit(job)).await?)
     };
 
     match cluster.access(gid)? {
@@ -103,7 +103,7 @@ fn job_of(query: &Query, group: GroupId, deadline: Instant, tenant: Tenant) -> R
 }
 
 async fn serve(
-    node: &Node,
+    node: &impl LocalNode,
     group: Arc<Group>,
     query: Query,
     freshness: Freshness,
@@ -140,7 +140,7 @@ async fn serve(
         let run = account::bind(move |interrupt: &Interrupt| run(Some(interrupt)));
         match may_be_short.then(|| scheduler::try_inline(&run)).flatten() {
             Some(read) => read,
-            None => Box::pin(node.reads.run(job, run)).await?,
+            None => Box::pin(node.reads().scheduler.run(job, run)).await?,
         }
     };
     read.map_err(|fault| node.fault(&fault))?.ok_or(gone)
@@ -228,15 +228,15 @@ async fn forward(
 }
 
 /// Serves the queries of nodes that have no replica of a group.
-pub(crate) struct LookupService(pub(crate) Arc<Node>);
+pub(crate) struct LookupService<N>(pub(crate) Arc<N>);
 
 #[tonic::async_trait]
-impl Lookup for LookupService {
+impl<N: LocalNode> Lookup for LookupService<N> {
     async fn query(
         &self,
         request: Request<peer::LookupRequest>,
     ) -> Result<Response<peer::LookupResponse>, Status> {
-        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups().group(&request, |message| message.route.as_ref())?;
         if !group.serves_peers() {
             return Err(Status::failed_precondition("this replica has no rows to read"));
         }
@@ -254,11 +254,11 @@ impl Lookup for LookupService {
 
         let deadline = Instant::now() + super::timeout(timeout_ms);
         let job = job_of(&query, group.gid, deadline, tenant.into());
-        let account = Account::new(&self.0.options.memory.responses, REPLY_COPIES);
+        let account = Account::new(&self.0.reads().responses, REPLY_COPIES);
         let mut attempts = 0;
         let attempt = |_| {
             attempts += 1;
-            serve(&self.0, Arc::clone(&group), query.clone(), freshness, job)
+            serve(&*self.0, Arc::clone(&group), query.clone(), freshness, job)
         };
         let served = account.read(super::timeout(timeout_ms), attempt, memory_bytes).await.ok();
 

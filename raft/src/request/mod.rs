@@ -11,14 +11,16 @@ mod attempts;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
+mod local_node;
 pub mod lookup;
 pub(crate) mod proposer;
 pub(crate) mod query;
 pub mod quorum;
-pub(crate) mod remote;
+pub mod remote;
 mod reply_limit;
 pub mod router;
 pub mod scan;
+mod scheduler;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,8 +42,9 @@ use api::{Command, CommandResults, GroupId, MetaCommand, NodeId};
 use state::membership::encode_log_id;
 
 use crate::group::writer::Origin;
-use crate::node::Node;
 use crate::request::query::Query;
+
+pub use local_node::{LocalNode, Reads};
 
 /// A call that a node makes on its own behalf.
 pub const INTERNAL_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
@@ -50,16 +53,16 @@ pub const INTERNAL_CALL: Call = Call::within(REQUEST_TIMEOUT_DEFAULT);
 const COMMAND_BYTES_MAX: usize = ENTRY_BYTES_MAX - (1 << 10);
 
 /// Handles forwarded calls. They are served here or rejected, and never forwarded again.
-pub struct RequestService(pub Arc<Node>);
+pub struct RequestService<N>(pub Arc<N>);
 
 #[tonic::async_trait]
-impl request_server::Request for RequestService {
+impl<N: LocalNode> request_server::Request for RequestService<N> {
     async fn propose(
         &self,
         request: Request<peer::ProposeRequest>,
     ) -> Result<Response<peer::ProposeResponse>, Status> {
         use peer::propose_response::Result as Outcome;
-        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups().group(&request, |message| message.route.as_ref())?;
         let message = request.into_inner();
         // Like any malformed message, an invalid batch is rejected before it is proposed.
         admit(group.gid, &message.commands).map_err(Status::failed_precondition)?;
@@ -76,10 +79,10 @@ impl request_server::Request for RequestService {
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Outcome;
-        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups().group(&request, |message| message.route.as_ref())?;
         let peer::ReadIndexRequest { route, timeout_ms } = request.into_inner();
         if let Some(route) = route {
-            group.commit_demand.record(NodeId(route.from), self.0.peers.round_trips().cluster);
+            group.commit_demand.record(NodeId(route.from), group.round_trip());
         }
 
         let timeout = timeout(timeout_ms);
@@ -95,7 +98,7 @@ impl request_server::Request for RequestService {
         &self,
         request: Request<peer::ReadRequest>,
     ) -> Result<Response<peer::ReadResponse>, Status> {
-        let group = self.0.groups.group(&request, |message| message.route.as_ref())?;
+        let group = self.0.groups().group(&request, |message| message.route.as_ref())?;
         if !group.serves_peers() {
             return Err(Status::failed_precondition("this replica does not serve row reads"));
         }
@@ -104,7 +107,7 @@ impl request_server::Request for RequestService {
         let query = Query::decode(request.into_inner());
         let query =
             query.ok_or(Status::invalid_argument("read is malformed or over its limits"))?;
-        limit.respond(query::encode_reply(query.serve(&self.0, group, timeout).await))
+        limit.respond(query::encode_reply(query.serve(&*self.0, group, timeout).await))
     }
 
     type WatchStream = BoxStream<'static, Result<peer::GroupNews, Status>>;
@@ -113,7 +116,7 @@ impl request_server::Request for RequestService {
         &self,
         request: Request<peer::Route>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let group = self.0.groups.group(&request, |route| Some(route))?;
+        let group = self.0.groups().group(&request, |route| Some(route))?;
         Ok(Response::new(remote::updates(Arc::clone(&self.0), &group).map(Ok).boxed()))
     }
 }

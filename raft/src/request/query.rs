@@ -22,8 +22,8 @@ use state::read::ReadError;
 use state::scan::{Position, ScanPart, ScanRequest};
 
 use crate::group::Group;
-use crate::node::Node;
-use crate::node::scheduler::{ReadClass, ReadJob};
+use crate::request::LocalNode;
+use crate::request::scheduler::{ReadClass, ReadJob};
 
 /// A read of one group.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,7 +88,7 @@ impl Query {
     /// Serves another node's query from this node's replica.
     pub(super) async fn serve(
         self,
-        node: &Node,
+        node: &impl LocalNode,
         group: Arc<Group>,
         timeout: Duration,
     ) -> Result<Reply, Unavailable> {
@@ -104,7 +104,10 @@ impl Query {
             self.run(&group, None)
         } else {
             let job = self.job(gid, deadline);
-            node.reads.run(job, move |interrupt| self.run(&group, Some(interrupt))).await?
+            node.reads()
+                .scheduler
+                .run(job, move |interrupt| self.run(&group, Some(interrupt)))
+                .await?
         };
         read.map_err(|fault| node.fault(&fault))?.ok_or(Unavailable::NoLeader { group: gid })
     }

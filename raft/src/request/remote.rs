@@ -24,7 +24,7 @@ use crate::group::time::GroupTime;
 use crate::group::view::{Cluster, View};
 use crate::group::writer::{Propose, Writer};
 use crate::group::{Group, Leadership};
-use crate::node::Node;
+use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
 use crate::request::forward;
 use crate::request::query::{Query, Reply};
@@ -42,7 +42,7 @@ const STALE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the group's [`Remote`] in the view until the group ends, and updates it while no local
 /// replica serves requests.
-pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
+pub async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     let (leaders, leadership) = watch::channel(Leadership::default());
     let path = Path { gid, cluster: Arc::clone(&cluster), leadership: leadership.clone() };
     let remote = Arc::new(Remote {
@@ -82,19 +82,19 @@ pub(crate) async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
 }
 
 /// Streams a replica's updates to a node that has no replica, until the replica closes.
-pub(super) fn updates(
-    node: Arc<Node>,
+pub(super) fn updates<N: LocalNode>(
+    node: Arc<N>,
     group: &Group,
-) -> impl Stream<Item = peer::GroupNews> + use<> {
+) -> impl Stream<Item = peer::GroupNews> + use<N> {
     let gid = group.gid;
     let mut leadership = group.leadership.clone();
     leadership.mark_changed();
     stream::unfold((node, leadership), move |(node, mut leadership)| async move {
         timeout(UPDATE_INTERVAL, leadership.changed()).await.unwrap_or(Ok(())).ok()?;
         let Leadership { term, leader } = *leadership.borrow_and_update();
-        let group = node.groups.cluster()?.group(gid).ok()?;
+        let group = node.groups().cluster()?.group(gid).ok()?;
         let time_ms = group.applied.borrow().group_time_ms;
-        let state_bytes = node.space.usage().state_bytes(gid).unwrap_or(0);
+        let state_bytes = node.space().usage().state_bytes(gid).unwrap_or(0);
         let update = peer::GroupNews { term, leader: leader.map(|id| id.0), time_ms, state_bytes };
         Some((update, (node, leadership)))
     })

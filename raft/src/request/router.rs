@@ -38,7 +38,7 @@ use state::read::ReadError;
 
 use crate::group::access::Access;
 use crate::group::view::Cluster;
-use crate::node::Node;
+use crate::request::LocalNode;
 use crate::request::attempts::{Attempts, RequestIds};
 use crate::request::query::{Query, Rows};
 
@@ -46,9 +46,9 @@ pub use execute::Executed;
 pub use target::Target;
 
 /// Serves requests on one node.
-pub struct Router {
+pub struct Router<N> {
     /// The node.
-    pub node: Arc<Node>,
+    pub node: Arc<N>,
     ids: RequestIds,
     id_space: IdSpace,
     quotas: quota::Meters,
@@ -72,11 +72,11 @@ impl Owner {
     }
 }
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Creates the router of `node`. `nonce` must be random for each process start.
-    pub fn new(node: Arc<Node>, nonce: u64) -> Self {
+    pub fn new(node: Arc<N>, nonce: u64) -> Self {
         let ids = RequestIds::new(nonce);
-        let id_space = IdSpace::new(Arc::clone(&node.space));
+        let id_space = IdSpace::new(Arc::clone(node.space()));
         Self { node, ids, id_space, quotas: quota::Meters::default() }
     }
 

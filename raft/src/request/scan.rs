@@ -28,12 +28,13 @@ use state::scan::{Position, ScanPart};
 
 use crate::group::access::Access;
 use crate::group::view::Cluster;
+use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{Query, Reply, Rows};
 use crate::request::router::Router;
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Reads one page, once the groups have built the index that it needs. Returns `None` if the
     /// caller should retry, because the collection is being dropped or a leader changed.
     pub(super) async fn page(
@@ -99,7 +100,7 @@ impl Router {
         read: impl FnOnce(&state::View) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Unavailable> {
         let group = GroupId::META;
-        let permit = Arc::clone(&self.node.admin_scans).try_acquire_owned();
+        let permit = Arc::clone(&self.node.reads().admin_scans).try_acquire_owned();
         let permit = permit.map_err(|_| Unavailable::Busy { group })?;
         let meta = cluster.group(group)?;
         let read = disk::blocking::run(move || {
@@ -205,16 +206,20 @@ impl Router {
 
         let group = GroupId::META;
         let is_operator = attempts.tenant == Tenant::Operator;
-        let scans = if is_operator { &*self.node.admin_scans } else { &self.node.scans };
+        let scans =
+            if is_operator { &*self.node.reads().admin_scans } else { &self.node.reads().scans };
         let _permit = scans.try_acquire().map_err(|_| Unavailable::Busy { group })?;
 
         let mut replies = try_join_all(there).await?;
         let Some((_, first)) = here.first() else { return Ok(replies) };
-        let reading = self.node.reads.run(first.job(group, attempts.deadline), move |interrupt| {
-            here.iter()
-                .filter_map(|(group, query)| query.run(group, Some(interrupt)).transpose())
-                .collect::<Result<Vec<_>, _>>()
-        });
+        let reading = self.node.reads().scheduler.run(
+            first.job(group, attempts.deadline),
+            move |interrupt| {
+                here.iter()
+                    .filter_map(|(group, query)| query.run(group, Some(interrupt)).transpose())
+                    .collect::<Result<Vec<_>, _>>()
+            },
+        );
         replies.extend(reading.await?.map_err(|fault| self.node.fault(&fault))?);
         Ok(replies)
     }

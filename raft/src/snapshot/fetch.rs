@@ -12,7 +12,7 @@ use crate::group::view::Cluster;
 
 /// The form in which a state is requested.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub enum Wanted {
     /// A snapshot file. The source takes one first if it has to, which may take long.
     Snapshot,
     /// A plain copy, for which the source needs no space.
@@ -22,7 +22,7 @@ pub(crate) enum Wanted {
 }
 
 /// Starts the transfer of a state that covers the index `at_least`. Returns its header and chunks.
-pub(crate) async fn fetch(
+pub async fn fetch(
     cluster: &Cluster,
     group: GroupId,
     source: NodeId,

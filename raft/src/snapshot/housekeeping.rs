@@ -23,7 +23,7 @@ use super::schedule::{STATE_BYTES_MAX, Sizes, TIGHT_DIVISOR, Turn, is_due};
 use crate::group::Group;
 use crate::group::view::Cluster;
 use crate::host::storage::{SnapshotTrigger, StorageOptions};
-use crate::node::snapshot_requests::SnapshotRequests;
+use crate::snapshot::requests::SnapshotRequests;
 
 /// How often each group is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@
 mod fetch;
 pub mod housekeeping;
 mod purge;
-pub mod rebuild;
+pub mod requests;
 mod schedule;
 mod send;
 
@@ -45,7 +45,7 @@ use crate::consensus::message;
 use crate::consensus::{Snapshot, SnapshotMeta, Vote};
 use crate::group::Group;
 use crate::group::registry::{GroupRegistry, peer_name, reject};
-pub(crate) use fetch::{Wanted, fetch};
+pub use fetch::{Wanted, fetch};
 use send::read_file;
 pub use send::send;
 

@@ -10,12 +10,12 @@ use tonic::Code;
 use super::*;
 use crate::consensus::Timers;
 use crate::group::view::Cluster;
-use crate::host::clock::{SystemClock, SystemEntropy};
-use crate::host::storage::{MachineStorage, SnapshotTrigger, StorageOptions};
-use crate::identity::{Adopted, Identity, InitialMember};
-use crate::transport::PeerName;
-use crate::transport::{BoxFuture, BoxStream, Incoming, Transport};
-use crate::{Claim, Node, Options, World};
+use crate::host::clock::{ClusterClock, SystemClock};
+use crate::host::storage::{MachineStorage, Storage};
+use crate::identity::{Adopted, InitialMember};
+use crate::start::{self, Surroundings, Watermark};
+use crate::transport::peers::Peers;
+use crate::transport::{BoxFuture, BoxStream, Incoming, PeerName, Transport};
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const GROUP: GroupId = GroupId(1);
@@ -66,19 +66,17 @@ impl Transport for Nowhere {
     }
 }
 
-/// One node with open groups, and the service that handles its peer's calls.
+/// One replica, and the service that handles its peer's calls.
 struct Fixture {
     group: Arc<Group>,
     transferring: SnapshotService,
-    node: Arc<Node>,
+    wal: wal::Wal,
     _data: TempDir,
 }
 
 impl Fixture {
     async fn open() -> Self {
         let data = tempfile::tempdir().unwrap();
-        let mut identity =
-            Identity::load_or_create(data.path(), "n1", || Incarnation([1; 16])).unwrap();
         let member = |node_id: NodeId| {
             let name = format!("n{node_id}");
             let incarnation = Incarnation([1; 16]);
@@ -97,40 +95,38 @@ impl Fixture {
             founded: false,
             topology: None,
         };
-        identity.adopted = Some(adopted.clone());
-        identity.store(data.path()).unwrap();
-        let options = Options {
-            name: "n1".to_owned(),
-            data: data.path().to_owned(),
-            seeds: BTreeMap::new(),
-            groups: 1,
-            settings: api::cluster::Settings::default(),
-            etcd_stores: Vec::new(),
-            request_timeout: api::limits::REQUEST_TIMEOUT_DEFAULT,
-            founding_delay: Duration::ZERO,
-            finish_upgrade_after: None,
-            rejoin: false,
-            initial_members: Vec::new(),
-            memory: runtime::memory::NodeMemory::default(),
-            restoring: None,
-            bootstrap_veto: None,
-            controller: false,
-            zone: None,
+        let peers = Peers::new(Arc::new(Nowhere), "n1", BTreeMap::new());
+        let cluster = Arc::new(Cluster::new(&adopted, Arc::new(peers)));
+
+        let incarnation = Incarnation([1; 16]);
+        let identity = wal::Identity { cluster: CLUSTER, incarnation };
+        let options = wal::Options { map_bytes: MAP_BYTES, ..wal::Options::default() };
+        let stored = MachineStorage.open_log(&data.path().join("log"), MAP_BYTES).unwrap();
+        let driver = MachineStorage.log_driver();
+        let wal = wal::Wal::on_store(stored, identity, options, driver, |fault| panic!("{fault}"));
+        let wal = wal.unwrap();
+
+        let log = start::open_log(&wal, GROUP).unwrap();
+        let watermark =
+            Arc::new(Watermark { flushed: wal.flushed(GROUP), log: Some(log.reader()) });
+        let options =
+            state::OpenOptions::new(CLUSTER, GROUP, incarnation, String::new(), watermark);
+        let options = state::OpenOptions { map_bytes: MAP_BYTES, ..options };
+        let space = Arc::new(space::Space::new(options.thresholds, MAP_BYTES as u64, u64::MAX));
+        let store = state::Store::open(&data.path().join("state"), options).unwrap();
+
+        let surroundings = Surroundings {
+            cluster: Arc::clone(&cluster),
+            adopted,
+            space,
+            clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
             timers: TIMERS,
-            storage: STORAGE,
+            may_lack_writes: false,
         };
-        let world = World {
-            transport: Arc::new(Nowhere),
-            clock: Arc::new(SystemClock),
-            entropy: Arc::new(SystemEntropy),
-            disk: Arc::new(MachineStorage),
-            on_fatal: Arc::new(|fatal| panic!("{fatal:?}")),
-        };
-        let node = Node::open(Claim::take(options, &SystemEntropy).unwrap(), world).unwrap();
-        let cluster = Arc::new(Cluster::new(&adopted, Arc::clone(&node.peers)));
-        node.open_all(&cluster, &adopted).await.unwrap();
-        let transferring = SnapshotService(Arc::clone(&node.groups));
-        Self { group: cluster.group(GROUP).unwrap(), transferring, node, _data: data }
+        let group = start::replica(surroundings, log, store).await.unwrap();
+        let transferring = SnapshotService(Arc::default());
+        transferring.0.set(Some(cluster));
+        Self { group, transferring, wal, _data: data }
     }
 
     async fn offer(&self, name: &str) -> Result<u64, Status> {
@@ -145,7 +141,8 @@ impl Fixture {
     }
 
     async fn close(self) {
-        self.node.stop().await;
+        assert!(start::stop(&self.group).await);
+        self.wal.close().unwrap();
     }
 }
 
@@ -155,17 +152,7 @@ const TIMERS: Timers = Timers {
     election_max: Duration::from_millis(400),
 };
 
-const STORAGE: StorageOptions = StorageOptions {
-    map_bytes: 1 << 26,
-    log_keep_entries: 10,
-    snapshot: SnapshotTrigger { log_bytes: 1, log_bytes_max: 1, disk_millionths: 1 },
-    disk_reserve_bytes: 0,
-    disk_floor_bytes: 0,
-    on_disk_floor: crate::OnDiskFloor::Wait,
-    auto_repair: true,
-    always_verify: false,
-    scrub_window: Duration::from_secs(1),
-};
+const MAP_BYTES: usize = 1 << 26;
 
 fn route() -> Option<peer::Route> {
     Some(peer::Route::between(CLUSTER, GROUP, PEER, ME))

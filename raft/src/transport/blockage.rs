@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// The failures of one channel since it last worked. The lock is held only to read or set them.
 #[derive(Default)]
-pub(crate) struct Blockage(Mutex<Option<Failures>>);
+pub struct Blockage(Mutex<Option<Failures>>);
 
 #[derive(Clone, Copy)]
 struct Failures {
@@ -26,17 +26,17 @@ impl Blockage {
     }
 
     /// Ends the blockage, unless the channel has failed within this time.
-    pub(crate) fn clear_unless_failed_within(&self, time: Duration) {
+    pub fn clear_unless_failed_within(&self, time: Duration) {
         self.0.lock().take_if(|failures| failures.last.elapsed() >= time);
     }
 
     /// Ends the blockage.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         *self.0.lock() = None;
     }
 
     /// Returns for how long the channel has been blocked, if it is.
-    pub(crate) fn duration(&self) -> Option<Duration> {
+    pub fn duration(&self) -> Option<Duration> {
         self.0.lock().map(|failures| failures.since.elapsed())
     }
 }

@@ -52,7 +52,7 @@ impl Contact {
     }
 
     /// Records the peer's response to a hello, or `None` if it did not respond.
-    pub(crate) fn responded(&self, response: Option<&HelloResponse>) {
+    pub fn responded(&self, response: Option<&HelloResponse>) {
         let mut history = self.history.lock();
         history.response = response.cloned().map(Arc::new);
         history.is_running = response.is_some();
@@ -71,7 +71,7 @@ impl Contact {
 
     /// Records a response from a release that is too old, which counts as no response. Returns
     /// whether the peer was not known to be too old.
-    pub(crate) fn responded_too_old(&self, hello: HelloResponse) -> bool {
+    pub fn responded_too_old(&self, hello: HelloResponse) -> bool {
         let mut history = self.history.lock();
         if let Ok(incarnation) = Incarnation::try_from(&*hello.incarnation) {
             history.responded.insert(incarnation, Instant::now());
@@ -83,7 +83,7 @@ impl Contact {
     }
 
     /// Whether the peer's release was too old at its last response, however long ago that was.
-    pub(crate) fn is_too_old(&self) -> bool {
+    pub fn is_too_old(&self) -> bool {
         self.history.lock().is_too_old
     }
 
@@ -94,7 +94,7 @@ impl Contact {
     }
 
     /// Records the timing of a hello that the peer responded to.
-    pub(crate) fn measured(&self, sample: Latency) {
+    pub fn measured(&self, sample: Latency) {
         self.history.lock().samples.record(sample);
     }
 
@@ -109,20 +109,20 @@ impl Contact {
     }
 
     /// Records a hello from the peer, sent as a cluster member with this topology version.
-    pub(crate) fn called(&self, incarnation: Incarnation, version: u64) {
+    pub fn called(&self, incarnation: Incarnation, version: u64) {
         let mut history = self.history.lock();
         history.called.insert(incarnation, Instant::now());
         history.version = Some(version);
     }
 
     /// Records that the peer's recorded process has sent a hello on this connection.
-    pub(crate) fn called_on(&self, connection: Weak<()>) {
+    pub fn called_on(&self, connection: Weak<()>) {
         self.history.lock().last_call = Some((Instant::now(), connection));
     }
 
     /// Returns whether the peer's recorded `process` runs, if it was in contact `within` this time.
     /// A process that ends closes its connections, so a restart need not wait for that time.
-    pub(crate) fn is_running(&self, process: u64, within: Duration) -> Option<bool> {
+    pub fn is_running(&self, process: u64, within: Duration) -> Option<bool> {
         let history = self.history.lock();
         match &history.last_call {
             Some((at, connection)) if at.elapsed() < within => Some(connection.strong_count() > 0),
@@ -131,14 +131,14 @@ impl Contact {
     }
 
     /// Returns whether the connection of the recorded process's last hello is closed.
-    pub(crate) fn is_disconnected(&self) -> bool {
+    pub fn is_disconnected(&self) -> bool {
         let history = self.history.lock();
         history.last_call.as_ref().is_some_and(|(_, connection)| connection.strong_count() == 0)
     }
 
     /// Records that a second process has claimed the peer's identity with this generation. Returns
     /// whether that is the highest so far.
-    pub(crate) fn record_clone(&self, generation: u64) -> bool {
+    pub fn record_clone(&self, generation: u64) -> bool {
         let mut history = self.history.lock();
         let is_highest = generation > history.clone_generation;
         history.clone_generation = history.clone_generation.max(generation);
@@ -146,12 +146,12 @@ impl Contact {
     }
 
     /// Returns the highest generation of such a process, or 0.
-    pub(crate) fn clone_generation(&self) -> u64 {
+    pub fn clone_generation(&self) -> u64 {
         self.history.lock().clone_generation
     }
 
     /// Records the progress report in a hello or a response, or that it had none.
-    pub(crate) fn reported(&self, from: Incarnation, progress: Option<&Progress>) {
+    pub fn reported(&self, from: Incarnation, progress: Option<&Progress>) {
         let report = progress.map(|progress| (from, Instant::now(), Arc::new(progress.into())));
         self.history.lock().report = report;
     }
@@ -164,23 +164,23 @@ impl Contact {
 
     /// Records the etcd stores in a hello from the peer. A restarted peer sends that before it
     /// serves clients, whereas its next response may come later.
-    pub(crate) fn set_etcd_stores(&self, stores: &[String]) {
+    pub fn set_etcd_stores(&self, stores: &[String]) {
         self.history.lock().etcd_stores = stores.to_vec();
     }
 
     /// Returns the collections that the peer's etcd ports served at the last contact.
-    pub(crate) fn etcd_stores(&self) -> Vec<String> {
+    pub fn etcd_stores(&self) -> Vec<String> {
         self.history.lock().etcd_stores.clone()
     }
 
     /// Returns the topology version in the peer's last hello, unless it has since responded as an
     /// empty node.
-    pub(crate) fn version(&self) -> Option<u64> {
+    pub fn version(&self) -> Option<u64> {
         self.history.lock().version
     }
 
     /// Returns the peer's response to the most recent hello, or `None` if that hello failed.
-    pub(crate) fn response(&self) -> Option<Arc<HelloResponse>> {
+    pub fn response(&self) -> Option<Arc<HelloResponse>> {
         self.history.lock().response.clone()
     }
 
@@ -197,7 +197,7 @@ impl Contact {
 
     /// Returns the time since this incarnation last sent a hello or responded to one, whatever its
     /// release.
-    pub(crate) fn absence(&self, of: Incarnation) -> Duration {
+    pub fn absence(&self, of: Incarnation) -> Duration {
         let history = self.history.lock();
         let latest = history.called.get(&of).max(history.responded.get(&of));
         latest.unwrap_or(&self.since).elapsed()

@@ -79,7 +79,7 @@ impl KnownIps {
     }
 
     /// Saves the addresses whenever they have changed. Never returns.
-    pub(crate) async fn keep_saved(&self) {
+    pub async fn keep_saved(&self) {
         let mut saved = Vec::new();
         loop {
             tokio::time::sleep(SAVE_INTERVAL).await;

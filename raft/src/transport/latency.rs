@@ -37,7 +37,7 @@ pub struct Latency {
 impl Latency {
     /// Computes the latency of one hello, sent at `sent_ms` by this node's clock and handled at
     /// `peer_ms` by the peer's.
-    pub(crate) fn from_hello(sent_ms: u64, round_trip: Duration, peer_ms: u64) -> Self {
+    pub fn from_hello(sent_ms: u64, round_trip: Duration, peer_ms: u64) -> Self {
         let one_way_ms = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
         let arrived_ms = sent_ms.saturating_add(one_way_ms);
         Self { round_trip, clock_offset_ms: peer_ms.wrapping_sub(arrived_ms).cast_signed() }

@@ -8,7 +8,7 @@
 //! * T1: the other end of every connection has presented a certificate with the node role, signed
 //!   by the cluster's CA. Its name is known before any gRPC is read.
 
-pub(crate) mod blockage;
+pub mod blockage;
 pub mod contact;
 pub mod exchange;
 mod frames;
@@ -93,8 +93,8 @@ pub struct PeerName(pub String);
 
 /// The connection that a call came on.
 #[derive(Clone, Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     pub(crate) name: PeerName,
     /// Can be upgraded for as long as the connection is open.
-    pub(crate) open: Weak<()>,
+    pub open: Weak<()>,
 }

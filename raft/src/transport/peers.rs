@@ -70,23 +70,27 @@ pub struct Peer {
     /// The hellos that were exchanged with the node.
     pub contact: Contact,
     /// Since when the connections that requests depend on have failed.
-    pub(crate) blockages: Blockages,
+    pub blockages: Blockages,
     dialer: Dialer,
     hung_up: Notify,
 }
 
 /// The blockage of each channel of a [`Peer`].
 #[derive(Default)]
-pub(crate) struct Blockages {
-    pub(crate) control: Arc<Blockage>,
-    pub(crate) bulk: Arc<Blockage>,
-    pub(crate) request: Arc<Blockage>,
-    pub(crate) read: Arc<Blockage>,
+pub struct Blockages {
+    /// That of [`Peer::control`].
+    pub control: Arc<Blockage>,
+    /// That of [`Peer::bulk`].
+    pub bulk: Arc<Blockage>,
+    /// That of [`Peer::request`].
+    pub request: Arc<Blockage>,
+    /// That of [`Peer::read`].
+    pub read: Arc<Blockage>,
 }
 
 impl Blockages {
     /// Returns the longest time for which a channel has been blocked.
-    pub(crate) fn longest(&self) -> Duration {
+    pub fn longest(&self) -> Duration {
         let all = [&self.control, &self.bulk, &self.request, &self.read];
         all.iter().filter_map(|blockage| blockage.duration()).max().unwrap_or_default()
     }
@@ -117,7 +121,7 @@ impl Peer {
 
     /// Sets the address that the peer advertised in its hello. A node that is not among its own
     /// seeds has none.
-    pub(crate) fn set_address(&self, address: &str) {
+    pub fn set_address(&self, address: &str) {
         if !address.is_empty() {
             self.dialer.addresses.lock().greeted = Some(address.to_owned());
         }
@@ -135,13 +139,13 @@ impl Peer {
     }
 
     /// Returns how much a timeout must add per round trip to the peer; zero on a local network.
-    pub(crate) fn round_trip(&self) -> Duration {
+    pub fn round_trip(&self) -> Duration {
         let measured = self.contact.latency().map_or(Duration::ZERO, |latency| latency.round_trip);
         latency::allowance(measured)
     }
 
     /// Returns the lookup, timeout or TLS error that blocks a connection to the peer, if any.
-    pub(crate) fn dial_error(&self) -> Option<String> {
+    pub fn dial_error(&self) -> Option<String> {
         // An old connection may still carry hellos while every new one fails.
         if self.contact.response().is_some() && self.blockages.longest().is_zero() {
             return None;
@@ -256,7 +260,7 @@ pub struct Peers {
 #[derive(Clone, Copy, Default)]
 pub struct RoundTrips {
     /// The longest from this node to a reachable peer.
-    pub(crate) own: Duration,
+    pub own: Duration,
     /// The longest that any reachable node reports. A leader's followers may be far from it even if
     /// all are close to this node.
     pub cluster: Duration,
@@ -282,7 +286,8 @@ impl Peers {
         self.seeds.lock().clone()
     }
 
-    pub(crate) fn set_seeds(&self, seeds: BTreeMap<String, String>) {
+    /// Replaces the seeds.
+    pub fn set_seeds(&self, seeds: BTreeMap<String, String>) {
         for (name, address) in seeds.iter().filter(|(name, _)| **name != self.me) {
             self.register(name).dialer.addresses.lock().configured = Some(address.clone());
         }
@@ -295,7 +300,7 @@ impl Peers {
     }
 
     /// Recomputes the longest round trips from the peers that were just greeted.
-    pub(crate) fn update_round_trips(&self, greeted: &[Arc<Peer>]) {
+    pub fn update_round_trips(&self, greeted: &[Arc<Peer>]) {
         let mut longest = RoundTrips::default();
         for peer in greeted {
             let Some(hello) = peer.contact.response() else { continue };
@@ -312,18 +317,18 @@ impl Peers {
     }
 
     /// The address at which other nodes reach this one.
-    pub(crate) fn own_address(&self) -> String {
+    pub fn own_address(&self) -> String {
         self.seeds.lock().get(&self.me).cloned().unwrap_or_default()
     }
 
     /// Returns the peer with this name, and adds it if it is new.
-    pub(crate) fn register(&self, name: &str) -> Arc<Peer> {
+    pub fn register(&self, name: &str) -> Arc<Peer> {
         let new = || Arc::new(Peer::new(self, name));
         Arc::clone(self.known.lock().entry(name.to_owned()).or_insert_with(new))
     }
 
     /// Returns a temporary peer with this name and address, without registering it.
-    pub(crate) fn unregistered(&self, name: &str, address: &str) -> Peer {
+    pub fn unregistered(&self, name: &str, address: &str) -> Peer {
         let peer = Peer::new(self, name);
         peer.set_address(address);
         peer
@@ -331,12 +336,12 @@ impl Peers {
 
     /// Whether any peer has sent a hello as a cluster member, and has not responded as an empty
     /// node since.
-    pub(crate) fn knows_member(&self) -> bool {
+    pub fn knows_member(&self) -> bool {
         self.known.lock().values().any(|peer| peer.contact.version().is_some())
     }
 
     /// Returns the names of the peers that do not respond, if this node learns addresses.
-    pub(crate) fn wanted_ips(&self) -> Vec<String> {
+    pub fn wanted_ips(&self) -> Vec<String> {
         if self.transport.known_ips().is_none() {
             return Vec::new();
         }
@@ -345,7 +350,7 @@ impl Peers {
     }
 
     /// Returns the IP addresses of those of the `wanted` nodes that respond to this one.
-    pub(crate) fn report_ips(&self, wanted: &[String]) -> Vec<NodeIp> {
+    pub fn report_ips(&self, wanted: &[String]) -> Vec<NodeIp> {
         let report = |name: &String| {
             self.named(name)?.contact.response()?;
             let ip = self.transport.known_ips()?.seen(name)?;
@@ -355,7 +360,7 @@ impl Peers {
     }
 
     /// Records the IP addresses that another node has reported.
-    pub(crate) fn learn_ips(&self, reports: &[NodeIp]) {
+    pub fn learn_ips(&self, reports: &[NodeIp]) {
         let Some(known) = self.transport.known_ips() else { return };
         for report in reports {
             if let Ok(ip) = report.ip.parse() {
@@ -365,7 +370,7 @@ impl Peers {
     }
 
     /// Returns the meters of the traffic with the node of this name.
-    pub(crate) fn traffic(&self, name: &str) -> Arc<Traffic> {
+    pub fn traffic(&self, name: &str) -> Arc<Traffic> {
         Arc::clone(self.traffic.lock().entry(name.to_owned()).or_default())
     }
 

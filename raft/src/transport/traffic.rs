@@ -23,11 +23,11 @@ const SLOW_LINK_REMEMBERED: Duration = Duration::from_secs(600);
 
 /// The meters of all connections to and from one peer.
 #[derive(Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     sent: Counter,
     received: Counter,
-    pub(crate) failed_hellos: Counter,
-    pub(crate) round_trips: DurationHistogram,
+    pub failed_hellos: Counter,
+    pub round_trips: DurationHistogram,
     /// When the link from the peer was last slow, and its bytes per second. Held only to copy them.
     slow_link: Mutex<Option<(Instant, u64)>>,
 }
@@ -40,12 +40,12 @@ impl Traffic {
     }
 
     /// Returns the bytes per second of the link from the peer, if it was recently slow.
-    pub(crate) fn slow_link(&self) -> Option<u64> {
+    pub fn slow_link(&self) -> Option<u64> {
         let (measured_at, speed) = (*self.slow_link.lock())?;
         (measured_at.elapsed() < SLOW_LINK_REMEMBERED).then_some(speed)
     }
 
-    pub(crate) fn read(&self, node: NodeId) -> PeerTraffic {
+    pub fn read(&self, node: NodeId) -> PeerTraffic {
         PeerTraffic {
             node,
             sent_bytes: self.sent.get(),

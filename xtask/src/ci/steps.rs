@@ -27,6 +27,7 @@ const PRODUCT: &[&str] = &[
     "fitness/",
     "gateway/",
     "lib/",
+    "node/",
     "raft/",
     "server/",
     "space/",
@@ -38,8 +39,9 @@ const PRODUCT: &[&str] = &[
 ];
 
 /// The crates that run in the simulation.
-const SIMULATED: &[&str] =
-    &["api/", "control/", "fitness/", "lib/", "raft/", "space/", "state/", "wal/", "Cargo."];
+const SIMULATED: &[&str] = &[
+    "api/", "control/", "fitness/", "lib/", "node/", "raft/", "space/", "state/", "wal/", "Cargo.",
+];
 
 /// The files that build, start and check nodes. They can affect every step that runs the programs.
 pub(super) const HARNESS: &[&str] =

@@ -18,7 +18,7 @@ struct Crate {
 }
 
 /// Every crate of the workspace, bottom up.
-const CRATES: [Crate; 39] = [
+const CRATES: [Crate; 40] = [
     Crate { name: "fuzz", uses: &[], tests_use: &[] },
     Crate { name: "pki", uses: &[], tests_use: &[] },
     Crate { name: "failpoints", uses: &[], tests_use: &[] },
@@ -59,6 +59,11 @@ const CRATES: [Crate; 39] = [
         tests_use: &["fuzz", "pki"],
     },
     Crate {
+        name: "node",
+        uses: &["api", "disk", "failpoints", "fitness", "raft", "runtime", "space", "state", "wal"],
+        tests_use: &[],
+    },
+    Crate {
         name: "control",
         uses: &[
             "api",
@@ -66,6 +71,7 @@ const CRATES: [Crate; 39] = [
             "backup",
             "disk",
             "failpoints",
+            "node",
             "raft",
             "runtime",
             "space",
@@ -103,6 +109,7 @@ const CRATES: [Crate; 39] = [
             "disk",
             "gateway",
             "platform",
+            "node",
             "raft",
             "runtime",
             "server",
@@ -135,6 +142,7 @@ const CRATES: [Crate; 39] = [
             "failpoints",
             "fitness",
             "oracle",
+            "node",
             "raft",
             "runtime",
             "state",

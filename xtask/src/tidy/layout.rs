@@ -15,9 +15,9 @@ use crate::relative;
 use crate::tree::Text;
 
 /// The folders at the root that hold the product: its crates, the console and the Python client.
-const PRODUCT: [&str; 14] = [
-    "api", "client", "cmd", "console", "control", "fitness", "gateway", "lib", "python", "raft",
-    "server", "space", "state", "wal",
+const PRODUCT: [&str; 15] = [
+    "api", "client", "cmd", "console", "control", "fitness", "gateway", "lib", "node", "python",
+    "raft", "server", "space", "state", "wal",
 ];
 
 /// The other folders at the root. Hidden ones belong to tools and are not checked.
@@ -40,17 +40,17 @@ const LAYERED: &[Layered] = &[
             "transport",
             "identity",
             "group",
-            "node",
             "campaign",
             "replication",
             "snapshot",
             "request",
             "comparison",
-            "membership",
-            "repair",
-            "progress",
-            "supervisor",
+            "start",
         ],
+    },
+    Layered {
+        source: "node/src/",
+        layers: &["shared", "membership", "repair", "progress", "supervisor"],
     },
     Layered {
         source: "state/src/",
@@ -172,7 +172,7 @@ mod tests {
             (".cargo/config.toml", 0),
             ("tests/sim/src/lib.rs", 0),
             ("raft/src/lib.rs", 0),
-            ("raft/src/node/mod.rs", 0),
+            ("raft/src/group/mod.rs", 0),
             ("sim/src/lib.rs", 1),
             ("state/src/machine.rs", 0),
             ("state/src/tests.rs", 0),
@@ -190,9 +190,9 @@ mod tests {
         for (text, expected) in [
             ("use crate::host::clock::Clock;", 0),
             ("use crate::group::Group;", 0),
-            ("//! See [`crate::node`].", 0),
-            ("use crate::node::Node;", 1),
-            ("use crate::{host, node};", 1),
+            ("//! See [`crate::start`].", 0),
+            ("use crate::start::replica;", 1),
+            ("use crate::{host, start};", 1),
         ] {
             let file = Text { path: "raft/src/group/view.rs".to_owned(), text: text.to_owned() };
             let mut findings = Vec::new();

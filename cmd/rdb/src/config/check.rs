@@ -94,7 +94,7 @@ pub fn config(merged: &Merged) -> Result<(Config, Vec<String>), Problems> {
         return Err(Problems(std::mem::take(&mut check.problems)));
     }
 
-    let node = raft::Options {
+    let node = node::Options {
         name,
         data,
         seeds,

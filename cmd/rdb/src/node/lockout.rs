@@ -49,7 +49,7 @@ fn served_everyone(data: &Path, name: &str) -> bool {
     let adopted = Identity::load(data, name).ok().flatten().and_then(|identity| identity.adopted);
     let lacks_auth = adopted.is_some_and(|adopted| !adopted.topology().auth_enabled);
     // The marker outlasts a way back to the earlier release.
-    lacks_auth && (!data.join(MARKER_FILE).exists() || raft::node::is_of_other_release(data))
+    lacks_auth && (!data.join(MARKER_FILE).exists() || node::shared::is_of_other_release(data))
 }
 
 /// Says how other machines may reach the node, if they can.

@@ -56,7 +56,7 @@ impl Records {
     }
 
     /// Keeps the records current from the time that the node has a cluster. Never returns.
-    pub(super) async fn keep(self, node: Arc<raft::Node>) {
+    pub(super) async fn keep(self, node: Arc<node::Node>) {
         let cluster = node.member.wait().await.id;
         let text = format!("cluster {cluster}, with its data in {}\n", self.data.display());
         let shared = Arc::new((self, text));

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, io};
 
-use raft::{Fatal, Node};
+use node::{Fatal, Node};
 
 use crate::exit::Exit;
 use crate::signals;

@@ -7,13 +7,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ::node::Claim;
+use ::node::membership::bootstrap;
+use ::node::membership::probe::{self, ClusterState};
 use api::ClusterId;
 use archive::Source;
 use cli::backup::SourceArgs;
-use raft::Claim;
 use raft::host::clock::SystemEntropy;
-use raft::membership::bootstrap;
-use raft::membership::probe::{self, ClusterState};
 use tokio::net::TcpListener;
 
 use super::Options;
@@ -74,7 +74,7 @@ async fn cluster_state(config: &Config) -> Result<ClusterState, Failure> {
     let listener =
         TcpListener::bind("127.0.0.1:0").await.map_err(Failure::cannot("open a socket"))?;
     let transport = Arc::new(node::transport(config, listener, node::peer_tls(config)?));
-    let node = raft::Node::open(claim, node::world(transport, false))?;
+    let node = ::node::Node::open(claim, node::world(transport, false))?;
     node::follow_seeds(&node, config);
     Ok(probe::cluster_state(&node).await)
 }

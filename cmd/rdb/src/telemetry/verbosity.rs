@@ -9,8 +9,8 @@ use tracing_subscriber::layer::Context;
 use tracing_subscriber::{EnvFilter, Layer};
 
 /// The targets of rdb's own crates. An override leaves libraries alone, because they log raw bytes.
-const OWN_TARGETS: [&str; 7] =
-    ["archive::", "control::", "raft::", "rdb::", "server::", "state::", "wal::"];
+const OWN_TARGETS: [&str; 8] =
+    ["archive::", "control::", "node::", "raft::", "rdb::", "server::", "state::", "wal::"];
 
 /// Clients cause debug and trace lines, and must not fill the disk with them.
 const DEBUG_LINES_PER_SECOND: u32 = 100;

@@ -3,7 +3,7 @@
 //! A backup that does not fit fails. Deleting more than retention allows would be a silent loss.
 
 use archive::{Destination, Error, ErrorKind, Overview};
-use raft::Node;
+use node::Node;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER};
 use space::Work;
 

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use api::{GroupId, NodeId};
-use raft::Node;
+use node::Node;
 use raft::group::view::Cluster;
 
 use crate::backup::client;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use raft::Node;
+use node::Node;
 use space::Work;
 use state::Store;
 

@@ -17,7 +17,7 @@ use api::service::RequestError;
 use api::txn::RangeRead;
 use api::wire::peer;
 use api::{CollectionId, GroupId, ShardId, ShardSet};
-use raft::Node;
+use node::Node;
 use raft::group::Group;
 use state::View;
 use state::data::backup::Selection;

@@ -11,8 +11,9 @@ use api::service::{
 use api::{GroupId, Unavailable, Verdict};
 
 use super::{Executed, Router};
+use crate::request::LocalNode;
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Changes one row.
     pub async fn write(&self, call: Call, write: Write) -> Result<Written, RequestError> {
         let (executed, _) = self.submit(call, write.collection(), write.action()).await?;

@@ -12,6 +12,7 @@ use api::{
 use super::{Owner, Router};
 use crate::group::time::UNKNOWN_MS;
 use crate::group::view::Cluster;
+use crate::request::LocalNode;
 use crate::request::attempts::{AttemptResult, Attempts, attempt, header};
 
 /// A command that can be routed and encoded again for each attempt.
@@ -22,7 +23,7 @@ pub(super) trait Proposal {
     /// Finds the destination of the next attempt.
     async fn route(
         &mut self,
-        router: &Router,
+        router: &Router<impl LocalNode>,
         cluster: &Cluster,
         attempts: &mut Attempts,
     ) -> Result<Destination, RequestError>;
@@ -57,7 +58,7 @@ pub struct Executed {
     pub route: Route,
 }
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Runs a meta operation. Returns its result, and whether that is a replay.
     pub async fn meta_write<R: MetaRequest>(
         &self,
@@ -145,7 +146,7 @@ impl Proposal for MetaOperation {
 
     async fn route(
         &mut self,
-        _: &Router,
+        _: &Router<impl LocalNode>,
         cluster: &Cluster,
         _: &mut Attempts,
     ) -> Result<Destination, RequestError> {

@@ -13,12 +13,13 @@ use api::{CollectionId, GroupId};
 use super::queries::ShardRead;
 use super::{Router, Target};
 use crate::group::view::Cluster;
+use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
 
 /// Starts the cursors of ordered lists, and is no hex digit.
 const CURSOR_MARK: &str = "r";
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Reads one page at the revision of the scan's first page. `None` means that the collection is
     /// being dropped.
     pub(super) async fn ordered_page(

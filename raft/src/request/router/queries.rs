@@ -11,6 +11,7 @@ use api::{CollectionId, GroupId, ShardSet};
 
 use super::{Router, Target};
 use crate::group::view::Cluster;
+use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
 use crate::request::lookup::{self, Freshness};
 
@@ -22,7 +23,7 @@ pub(super) struct ShardRead<'a> {
     pub(super) consistency: Consistency,
 }
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Looks up a collection. `None` means that it did not exist at some point during the call.
     pub async fn resolve<'n>(
         &self,
@@ -121,7 +122,7 @@ impl Router {
             let Attempts { deadline, tenant, .. } = *attempts;
             let send = |(&gid, &shards): (&GroupId, &ShardSet)| {
                 let query = Query { collection: target.id, shards, read: read.clone() };
-                lookup::send(&self.node, gid, query, freshness, deadline, tenant)
+                lookup::send(&*self.node, gid, query, freshness, deadline, tenant)
                     .map(move |result| (gid, result))
             };
             let mut failed = None;

@@ -20,6 +20,7 @@ use api::service::{Call, Consistency, RequestError};
 use state::MetaState;
 
 use super::{Router, Target};
+use crate::request::LocalNode;
 
 /// How long a measurement may take. Without one, the last known size decides.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,7 +80,7 @@ impl Meters {
     }
 }
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Admits an action that adds data, unless the collection has used up its quota.
     pub(super) async fn admit(
         &self,

@@ -10,8 +10,9 @@ use api::{GroupId, Unavailable, Verdict};
 use super::Router;
 use crate::group::view::Cluster;
 use crate::request::INTERNAL_CALL;
+use crate::request::LocalNode;
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Returns a topology that includes everything committed before the call, and publishes it to
     /// the view.
     pub async fn topology(

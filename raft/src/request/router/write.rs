@@ -29,6 +29,7 @@ use space::{IdBudget, NewId};
 use super::execute::{Destination, Executed, Proposal};
 use super::{Router, Target};
 use crate::group::view::Cluster;
+use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
 
 /// How far a command has come with creating its collection.
@@ -74,7 +75,7 @@ struct Submission<'a> {
     is_pinned: bool,
 }
 
-impl Router {
+impl<N: LocalNode> Router<N> {
     /// Runs a command on the collection `name` until it has an outcome or fails. Also returns the
     /// incarnation of the collection that the last attempt went to.
     pub fn submit<'n>(
@@ -154,7 +155,7 @@ impl Router {
         let meta = cluster.meta().ok()?;
         let gid = meta.owner(shard)?;
         let voters = &meta.topology.groups.get(&gid)?.voters;
-        Some(self.node.space.id_budget(gid, cluster.me, std::slice::from_ref(voters)))
+        Some(self.node.space().id_budget(gid, cluster.me, std::slice::from_ref(voters)))
     }
 
     /// Runs a step of maintenance that a read has to wait for. If the collection is being dropped,
@@ -197,7 +198,7 @@ impl Proposal for Submission<'_> {
 
     async fn route(
         &mut self,
-        router: &Router,
+        router: &Router<impl LocalNode>,
         cluster: &Cluster,
         attempts: &mut Attempts,
     ) -> Result<Destination, RequestError> {
@@ -260,7 +261,7 @@ impl<'a> Submission<'a> {
     /// run.
     async fn admit(
         &mut self,
-        router: &Router,
+        router: &Router<impl LocalNode>,
         cluster: &Cluster,
         target: Target<'_>,
         attempts: &Attempts,
@@ -288,7 +289,7 @@ impl<'a> Submission<'a> {
     /// Looks up the collection for the next attempt, and creates it if that is allowed.
     async fn collection(
         &mut self,
-        router: &Router,
+        router: &Router<impl LocalNode>,
         cluster: &Cluster,
         attempts: &mut Attempts,
     ) -> Result<Target<'a>, RequestError> {
@@ -334,7 +335,7 @@ impl<'a> Submission<'a> {
 
     async fn create(
         &mut self,
-        router: &Router,
+        router: &Router<impl LocalNode>,
         cluster: &Cluster,
         layout: Layout,
         attempts: &mut Attempts,
