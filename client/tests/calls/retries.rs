@@ -136,6 +136,21 @@ async fn a_node_that_hangs_is_left_for_another() {
 }
 
 #[tokio::test]
+async fn a_hung_endpoint_does_not_delay_every_round_of_retries() {
+    simulate_time();
+    let cluster = Cluster::start(1).await;
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = [hung.local_addr().unwrap(), cluster.addresses[0]];
+    let attempt_timeout = Duration::from_secs(2);
+    let client = builder(&endpoints).attempt_timeout(attempt_timeout).build().unwrap();
+    cluster.fake.plan(std::iter::repeat_n(no_leader(), 4));
+
+    let started = Instant::now();
+    client.kv("c").put("k", "v").await.unwrap();
+    assert!(started.elapsed() < 2 * attempt_timeout, "{:?}", started.elapsed());
+}
+
+#[tokio::test]
 async fn an_error_page_of_something_in_between_proves_nothing() {
     let page = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
     let policy = Policy { attempts_max: 1, ..Policy::default() };

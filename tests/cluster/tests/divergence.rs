@@ -249,7 +249,7 @@ async fn a_replica_that_may_not_be_repaired_is_neither_served_nor_preferred_by_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_restart_repairs_all_groups_that_differ_while_they_take_writes() {
+async fn data_groups_that_differ_are_repaired_without_a_restart_while_they_take_writes() {
     let cluster = Cluster::start_with(Options::default().nodes(3).groups(4).may_diverge()).await;
     let odd = cluster.node(2);
     let put = async |number: usize| {
@@ -276,6 +276,7 @@ async fn one_restart_repairs_all_groups_that_differ_while_they_take_writes() {
     };
     tokio::select! { () = write => unreachable!(), () = repaired => {} }
     wait_until_equal(&cluster).await;
+    assert!(!odd.log().contains("restarting to recover"), "{}", odd.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -221,6 +221,18 @@ async fn gateway_retries_only_rejections_that_are_specific_to_a_node() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_does_not_avoid_the_only_node_that_serves() {
+    let slot = Slot::take(false).await;
+    let folder = tempfile::tempdir().unwrap();
+    let others_down = |nodes: &mut [String]| nodes[1..].fill("127.0.0.1:1".to_owned());
+    let (proxy, upstream) = begin(folder.path(), &slot, others_down).await;
+
+    served(&proxy, &format!("{REJECTS}not_ready"), "{}").await;
+    assert_eq!(upstream.received().len(), 2, "retried once");
+    assert!(!proxy.log().contains("avoiding a node"), "{}", proxy.log());
+}
+
 /// Two restarted containers may swap addresses before the proxy's DNS lookup reflects that. The
 /// node at such an address then presents another node's certificate.
 #[tokio::test(flavor = "multi_thread")]

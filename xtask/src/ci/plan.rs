@@ -185,7 +185,10 @@ mod tests {
         let always = BTreeSet::from(["test", "fmt", "tidy", "clippy"]);
         assert_eq!(names(&plan(SINCE, 0, "LICENSE").required()), always);
 
-        let folders = ["api", "raft", "state", "wal", "control", "server", "lib/disk", "cmd/rdb"];
+        let folders = [
+            "api", "fitness", "raft", "node", "state", "wal", "control", "server", "lib/disk",
+            "cmd/rdb",
+        ];
         for folder in folders {
             let required = names(&plan(SINCE, 0, &format!("{folder}/src/lib.rs")).required());
             assert!(required.is_superset(&(&always | &["cluster", "upgrade"].into())), "{folder}");

@@ -43,6 +43,7 @@ pub(crate) fn check(text: &Text, findings: &mut Vec<Finding>) {
             let production = production_lines(&text.text);
             size(text, production.len(), findings);
             ascii(text, &production, findings);
+            clocks(text, &production, findings);
         }
     }
 }
@@ -122,6 +123,19 @@ fn ascii(text: &Text, production: &[(usize, &str)], findings: &mut Vec<Finding>)
     }
 }
 
+/// Keeps the decisions of `fitness` a function of their input, so that scripts can replay them.
+fn clocks(text: &Text, production: &[(usize, &str)], findings: &mut Vec<Finding>) {
+    if !text.path.starts_with("fitness/") {
+        return;
+    }
+    for (number, line) in production {
+        if has_word(line, "Instant") || has_word(line, "SystemTime") {
+            let message = "`fitness` reads no clock; pass the time in its input";
+            findings.push(Finding::at(&text.path, *number, message));
+        }
+    }
+}
+
 /// The numbered lines outside `#[cfg(test)] mod ... { }`. Relies on rustfmt:
 /// a module ends at the first `}` that is indented like its start.
 pub(super) fn production_lines(text: &str) -> Vec<(usize, &str)> {
@@ -191,6 +205,13 @@ mod tests {
         assert_eq!(messages("raft/src/types.rs", "//! A: b\n").len(), 1);
         assert_eq!(messages("raft/src/service.rs", "//! A: b\n").len(), 1);
         assert_eq!(messages("api/src/service.rs", "//! A: b\n").len(), 0);
+    }
+
+    #[test]
+    fn a_clock_is_found_only_in_fitness() {
+        let text = "//! A: b\nuse std::time::Instant;\n";
+        assert_eq!(messages("fitness/src/step.rs", text).len(), 1);
+        assert_eq!(messages("node/src/step.rs", text).len(), 0);
     }
 
     #[test]
