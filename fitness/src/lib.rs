@@ -17,7 +17,8 @@
 //!
 //! # Invariants
 //!
-//! * HEAL-1: no remedy takes a working majority from a group.
+//! * HEAL-1: no remedy takes a working majority from a group, unless only that brings back a group
+//!   that is down. Damage restarts a node at once, without this crate.
 //! * HEAL-2: one costly remedy runs at a time.
 //! * HEAL-3: when most nodes look unfit, none is.
 //! * HEAL-4: a remedy is no wider than its evidence.

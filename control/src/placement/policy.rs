@@ -4,7 +4,7 @@
 //! The largest odd number of them vote. A replica moves if its node is drained, removed or dead.
 //! Replicas also move for balance: first to spread each group over the zones, then over the
 //! machines, and then to even out the nodes' replica counts. A replica that moves keeps its vote
-//! until its replacement has caught up. A node that is at fault counts as unreachable here.
+//! until its replacement has caught up. A node that is failing counts as unreachable here.
 //!
 //! The meta group has a replica on every node, and its number of voters also follows
 //! `cluster.replicas`. A controller holds no other group.

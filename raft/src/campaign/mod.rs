@@ -42,7 +42,7 @@ use crate::group::link::{Link, Network, unreachable};
 use crate::group::registry::{GroupRegistry, peer_name, reject};
 
 /// Requests a member's vote or pre-vote.
-pub async fn request_vote(
+pub(crate) async fn request_vote(
     link: &Link,
     request: &VoteRequest<Types>,
     pre_vote: bool,
@@ -73,7 +73,7 @@ pub async fn request_vote(
 }
 
 /// Notifies a member that the leader is transferring leadership.
-pub async fn send_transfer(
+pub(crate) async fn send_transfer(
     link: &Link,
     request: &TransferLeaderRequest<Types>,
     ttl: Duration,

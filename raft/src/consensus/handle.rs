@@ -87,7 +87,7 @@ impl Handle {
 
     /// Returns the effective membership from openraft's core, because its metrics may lag. Returns
     /// `None` if the group has stopped.
-    pub async fn effective_membership(&self) -> Option<Arc<StoredMembership>> {
+    pub(crate) async fn effective_membership(&self) -> Option<Arc<StoredMembership>> {
         self.0.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await.ok()
     }
 
@@ -137,7 +137,7 @@ impl Handle {
     }
 
     /// Handles the leader's request to transfer leadership.
-    pub async fn handle_transfer(
+    pub(crate) async fn handle_transfer(
         &self,
         request: TransferLeaderRequest<Types>,
     ) -> Result<TransferLeaderResponse<Types>, Fatal<Types>> {
@@ -177,7 +177,7 @@ impl Handle {
 
     /// Purges log entries up to `upto`, as far as a checkpoint covers them. A leader defers the
     /// purge while it is replicating any of them.
-    pub async fn purge_log(&self, upto: u64) -> Result<(), Fatal<Types>> {
+    pub(crate) async fn purge_log(&self, upto: u64) -> Result<(), Fatal<Types>> {
         /// A slow checkpoint must not hold up the other groups. The caller tries again.
         const CHECKPOINT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 

@@ -50,7 +50,7 @@ pub fn entry(entry: &Entry) -> peer::Entry {
 }
 
 /// Decodes a log entry.
-pub fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
+pub(crate) fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
     let id = message.id.map(read_log_id).ok_or(missing("entry id"))?;
     let content = match message.content.ok_or(missing("entry content"))? {
         peer::entry::Content::Blank(peer::Blank {}) => EntryContent::Blank,
@@ -74,7 +74,7 @@ pub fn append(route: peer::Route, request: &AppendEntriesRequest<Types>) -> peer
 }
 
 /// Decodes an append request.
-pub fn read_append(
+pub(crate) fn read_append(
     message: peer::AppendRequest,
 ) -> Result<AppendEntriesRequest<Types>, BadMessage> {
     Ok(AppendEntriesRequest {
@@ -86,7 +86,7 @@ pub fn read_append(
 }
 
 /// Encodes an append result.
-pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
+pub(crate) fn append_result(result: &AppendResult) -> peer::AppendResponse {
     use peer::append_response::Result as Kind;
     let (kind, id, higher) = match result {
         Ok(matched) => (Kind::Matched, matched.as_ref().map(log_id), None),
@@ -99,7 +99,9 @@ pub fn append_result(result: &AppendResult) -> peer::AppendResponse {
 }
 
 /// Decodes an append result.
-pub fn read_append_result(message: peer::AppendResponse) -> Result<AppendResult, BadMessage> {
+pub(crate) fn read_append_result(
+    message: peer::AppendResponse,
+) -> Result<AppendResult, BadMessage> {
     use peer::append_response::Result as Kind;
     Ok(match message.result() {
         Kind::Matched => Ok(message.log_id.map(read_log_id)),
@@ -113,7 +115,7 @@ pub fn read_append_result(message: peer::AppendResponse) -> Result<AppendResult,
 }
 
 /// Encodes a vote or pre-vote request.
-pub fn vote_request(
+pub(crate) fn vote_request(
     route: peer::Route,
     request: &VoteRequest<Types>,
     pre_vote: bool,
@@ -131,7 +133,7 @@ pub fn vote_request(
 ///
 /// A transfer ends the member's lease only if its own leader began the transfer. The message does
 /// not name that leader, but the candidate of a transfer always campaigns in the next term.
-pub fn read_vote_request(
+pub(crate) fn read_vote_request(
     message: peer::VoteRequest,
     followed: Option<Vote>,
 ) -> Result<VoteRequest<Types>, BadMessage> {
@@ -147,7 +149,7 @@ pub fn read_vote_request(
 }
 
 /// Encodes a vote response.
-pub fn vote_response(response: &VoteResponse<Types>) -> peer::VoteResponse {
+pub(crate) fn vote_response(response: &VoteResponse<Types>) -> peer::VoteResponse {
     peer::VoteResponse {
         vote: Some(vote(&response.vote)),
         last: response.last_log_id.as_ref().map(log_id),
@@ -156,7 +158,9 @@ pub fn vote_response(response: &VoteResponse<Types>) -> peer::VoteResponse {
 }
 
 /// Decodes a vote response.
-pub fn read_vote_response(message: peer::VoteResponse) -> Result<VoteResponse<Types>, BadMessage> {
+pub(crate) fn read_vote_response(
+    message: peer::VoteResponse,
+) -> Result<VoteResponse<Types>, BadMessage> {
     let last = message.last.map(read_log_id);
     Ok(VoteResponse::new(read_vote(message.vote)?, last, message.granted))
 }
@@ -175,7 +179,7 @@ pub fn transfer(
 }
 
 /// Decodes a leadership transfer request.
-pub fn read_transfer(
+pub(crate) fn read_transfer(
     message: peer::TransferRequest,
 ) -> Result<TransferLeaderRequest<Types>, BadMessage> {
     let last = message.last.map(read_log_id);
@@ -183,7 +187,9 @@ pub fn read_transfer(
 }
 
 /// Encodes the response to a leadership transfer. It is empty if the member accepted.
-pub fn transfer_response(refusal: Option<&TransferLeaderError<Types>>) -> peer::TransferResponse {
+pub(crate) fn transfer_response(
+    refusal: Option<&TransferLeaderError<Types>>,
+) -> peer::TransferResponse {
     use peer::transfer_response::{LogNotFlushed, Refusal, VoteChanged};
     let refusal = refusal.map(|refusal| match refusal {
         TransferLeaderError::VoteChanged { expected, actual } => {
@@ -203,7 +209,7 @@ pub fn transfer_response(refusal: Option<&TransferLeaderError<Types>>) -> peer::
 }
 
 /// Decodes the response to a leadership transfer. Returns `None` if the member accepted.
-pub fn read_transfer_response(
+pub(crate) fn read_transfer_response(
     message: peer::TransferResponse,
 ) -> Result<Option<TransferLeaderError<Types>>, BadMessage> {
     use peer::transfer_response::Refusal;

@@ -42,7 +42,10 @@ pub(crate) fn connect(
 /// The state may be another replica's copy, or the disk may have dropped the end of the log. Either
 /// way it has only committed entries, so it is the better record. Whatever else was dropped is left
 /// to the replica's [survey](crate::group::survey).
-pub async fn align_log(log: &mut wal::Log<Types, Codec>, applied: Option<LogId>) -> io::Result<()> {
+pub(crate) async fn align_log(
+    log: &mut wal::Log<Types, Codec>,
+    applied: Option<LogId>,
+) -> io::Result<()> {
     let mut reader = log.reader();
     let known = reader.committed().max(log.get_log_state().await?.last_purged_log_id);
     let Some(applied) = applied.filter(|applied| Some(*applied) > known) else { return Ok(()) };

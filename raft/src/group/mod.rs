@@ -301,7 +301,7 @@ impl Group {
     }
 
     /// Records that the newest snapshot was started when the log had appended `appended_bytes`.
-    pub fn count_log_from(&self, appended_bytes: u64) {
+    pub(crate) fn count_log_from(&self, appended_bytes: u64) {
         self.snapshot_at_bytes.store(appended_bytes, Ordering::Relaxed);
     }
 
@@ -311,7 +311,7 @@ impl Group {
     }
 
     /// Whether the state could be rebuilt from this node's snapshot and log.
-    pub fn has_second_copy(&self) -> bool {
+    pub(crate) fn has_second_copy(&self) -> bool {
         self.newest_snapshot() >= self.log.purged_index()
     }
 

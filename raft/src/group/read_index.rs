@@ -34,7 +34,7 @@ impl From<LogId> for ReadIndex {
 
 impl ReadIndex {
     /// Returns the entry that a leader `named`, if a majority `confirmed` that same leader (R5).
-    pub fn if_confirmed(named: LogId, confirmed: LeaderId) -> Option<Self> {
+    pub(crate) fn if_confirmed(named: LogId, confirmed: LeaderId) -> Option<Self> {
         (named.leader_id == confirmed).then(|| named.into())
     }
 
@@ -44,7 +44,7 @@ impl ReadIndex {
     }
 
     /// Whether a replica at position `applied` may serve the read (R6).
-    pub fn is_covered_by(&self, applied: &Applied) -> bool {
+    pub(crate) fn is_covered_by(&self, applied: &Applied) -> bool {
         let led_later = |last: LogId| last.leader_id > self.leader;
         applied.covers(self.index) || applied.last.is_some_and(led_later)
     }

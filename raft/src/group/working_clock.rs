@@ -47,7 +47,7 @@ impl Default for WorkingClock {
 impl WorkingClock {
     /// Lets the clock run for `time` from now. If it had stopped, that outage earns a grace period
     /// of at least `grace_min`.
-    pub fn wind(&mut self, time: Duration, grace_min: Duration) {
+    pub(crate) fn wind(&mut self, time: Duration, grace_min: Duration) {
         let now = Instant::now();
         let gap = now - self.wound_at;
         self.reading += gap.min(self.runs_for);

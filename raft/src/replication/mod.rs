@@ -77,7 +77,7 @@ const SPACE_POLLS_MAX: u32 = 10;
 pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>>;
 
 /// Opens a stream to a follower and sends `requests` on it.
-pub async fn send_stream<'a, S>(
+pub(crate) async fn send_stream<'a, S>(
     link: &'a Link,
     requests: S,
     ttl: Duration,

@@ -34,7 +34,8 @@ pub(crate) async fn ready(request: Request<'_>) -> Result<Reply, HttpError> {
     }
     if is_set("majority") {
         let is_cut_off = request.state().service.is_cut_off();
-        let failure = is_cut_off.then(|| "this node hears no majority".to_owned());
+        let why = "this node hears no majority, or does not reach a leader";
+        let failure = is_cut_off.then(|| why.to_owned());
         checks.push(Check { name: "majority", failure });
     }
 

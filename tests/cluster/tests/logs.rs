@@ -11,8 +11,8 @@ use tests::{Cluster, Command, Node, Options, Protocol};
 const NOTICED_MAX: Duration = Duration::from_secs(60);
 const EXIT_MAX: Duration = Duration::from_secs(60);
 /// Traces rdb's own crates, but not libraries, which may log raw bytes.
-const LEVEL: &str = "info,api=trace,server=trace,node=trace,raft=trace,control=trace,state=trace,wal=trace,\
-     disk=trace";
+const LEVEL: &str = "info,api=trace,server=trace,node=trace,raft=trace,control=trace,\
+                     state=trace,wal=trace,disk=trace";
 
 /// Parses each complete log line as JSON. The node may still be writing the last one.
 fn lines(log: &str) -> Vec<Value> {

@@ -163,7 +163,7 @@ settings! {
         "Number of replicas per group, from 1 to 9, if the cluster has enough nodes. Read only at \
          bootstrap; use `rdbctl cluster set` to change it later.";
     CLUSTER_REPLACE_AFTER: "cluster" "replace_after", Kind::Text, Some("10m"), "",
-        "How long a node may be unreachable or at fault before its replicas move to other nodes: \
+        "How long a node may be unreachable or failing before its replicas move to other nodes: \
          1s or more, or `never`. Read only at bootstrap; use `rdbctl cluster set` to change it \
          later.";
     CLUSTER_FINISH_UPGRADE_AFTER: "cluster" "finish_upgrade_after", Kind::Text, Some("24h"), "",
@@ -283,8 +283,8 @@ settings! {
         "Log format: text or json.";
     LOG_LEVEL: "log" "level", Kind::Text, Some("info"), "",
         "Log level (error, warn, info, debug or trace), or filter directives such as \
-         info,raft=debug. openraft logs only errors, unless a directive names it. Nodes write at \
-         most 100 debug and trace lines of their own per second.";
+         info,node=debug,raft=debug. openraft logs only errors, unless a directive names it. Nodes \
+         write at most 100 debug and trace lines of their own per second.";
     LOG_SLOW_REQUEST: "log" "slow_request", Kind::Duration, Some("500ms"), "",
         "Duration from which a request is listed by `rdbctl slow`, and logged as a warning (at \
          most one per second). 0s disables both.";
