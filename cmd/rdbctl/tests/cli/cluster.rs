@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::Command;
 
+use api::status::Status;
 use serde_json::Value;
 
 use crate::process::{ran, started, unused_address};
@@ -104,11 +105,12 @@ fn a_wait_ends_when_the_cluster_is_whole() {
     let mut reasons = BufReader::new(waits.stderr.take().unwrap()).lines();
     assert_eq!(reasons.next().unwrap().unwrap(), "only 0 of 1024 shards are assigned");
     servers.knows(whole());
+    assert_eq!(reasons.next().unwrap().unwrap(), "1 of 3 nodes are ready; no status from n1");
+    let _peers = [2, 3].map(|node_id| servers.add_peer(node_id));
     let output = waits.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
     let json: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&json["ready"], &json["groups"]), (&3.into(), &2.into()));
-    assert!(reasons.next().is_none());
 }
 
 #[test]
@@ -116,7 +118,9 @@ fn a_wait_that_is_over_says_what_is_missing() {
     let servers = Servers::open(1);
     let mut halved = whole();
     halved.nodes[2].reachable = false;
-    servers.knows(halved);
+    servers.knows(halved.clone());
+    let peer = servers.add_peer(2);
+    peer.knows(Status { node: "n1".to_owned(), node_id: 2, ..halved });
     let wait = |flags: &[&str]| {
         ran(&[&["wait", "-q", "--for", "300ms", "-e", &*servers.endpoints], flags].concat(), b"")
     };
@@ -198,6 +202,7 @@ fn a_wait_gives_nodes_time_to_reach_each_other_but_does_not_require_it() {
     let mut restarted = whole();
     restarted.node = "n1".to_owned();
     both[1].knows(restarted);
+    let _third = both[0].add_peer(3);
     let endpoints = format!("{},{}", both[0].endpoints, both[1].endpoints);
     let (code, out, err) = ran(&["wait", "-o", "json", "-e", &endpoints], b"");
     assert_eq!(code, 0, "{err}");

@@ -14,6 +14,8 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
+use crate::process::ran;
+
 /// Servers that share one fake node, and therefore the same rows.
 pub struct Servers {
     pub fake: Arc<Fake>,
@@ -49,6 +51,17 @@ impl Servers {
     /// Sets the status that the node reports from now on.
     pub fn knows(&self, status: Status) {
         *self.fake.known.lock() = Some(status);
+    }
+
+    /// Starts another node of [`whole`], whose status these servers relay.
+    pub fn add_peer(&self, node_id: u64) -> Self {
+        let peer = Self::open(1);
+        peer.knows(Status { node: format!("n{}", node_id - 1), node_id, ..whole() });
+        // A server can report to its peers once it responds.
+        assert_eq!(ran(&["nodes", "-e", &peer.endpoints], b"").0, 0);
+
+        self.fake.peers.lock().push(Arc::clone(&peer.fake));
+        peer
     }
 }
 

@@ -398,6 +398,14 @@ fn knowing(me: &str, overview: &Overview) -> Seen {
     })
 }
 
+/// What a wait is missing once the other reachable nodes have said that they are ready.
+fn still_missing(mut report: Report, nodes: Option<u32>) -> Option<String> {
+    for node in report.nodes.iter_mut().filter(|node| node.reachable) {
+        node.ready.get_or_insert(true);
+    }
+    missing(&report, nodes)
+}
+
 #[test]
 fn a_spare_shows_all_groups_and_adds_no_tolerance() {
     let seen = [knowing("d", &overview())];
@@ -416,7 +424,7 @@ GROUP     LEADER  TERM  COMMITTED  APPLIED  SHARDS  REPLICAS           SIZE     
 1         a       -     -          -        1024    3 of 3             -        -
 ";
     assert_eq!(shown(&seen, OutputFormat::Table), expected);
-    assert_eq!(missing(&report::from_statuses(&seen), None), None);
+    assert_eq!(still_missing(report::from_statuses(&seen), None), None);
 }
 
 #[test]
@@ -432,8 +440,11 @@ fn a_wiped_node_does_not_count_for_its_old_id_and_may_lag_while_it_copies() {
     assert_eq!(problem_texts(&seen), [0, 1].map(at_risk));
     let report = report::from_statuses(&seen);
     assert_eq!(problems(&report)[0].hint, "replicas being replaced: c");
-    assert_eq!(missing(&report, None).unwrap(), "1 step left: copy group 1 to c");
-    assert_eq!(missing(&report, Some(3)), None);
+    assert_eq!(
+        still_missing(report::from_statuses(&seen), None).unwrap(),
+        "1 step left: copy group 1 to c"
+    );
+    assert_eq!(still_missing(report::from_statuses(&seen), Some(3)), None);
 }
 
 #[test]
@@ -470,8 +481,8 @@ fn a_group_that_forms_is_no_problem_and_its_shards_are_waited_for() {
     for part in ["\nhealthy; ", "\nshards are moving; ", left, "\n7 (forming) "] {
         assert!(text.contains(part), "{text}");
     }
-    assert_eq!(missing(&report::from_statuses(&seen), None).unwrap(), left);
-    assert_eq!(missing(&report::from_statuses(&seen), Some(3)), None);
+    assert_eq!(still_missing(report::from_statuses(&seen), None).unwrap(), left);
+    assert_eq!(still_missing(report::from_statuses(&seen), Some(3)), None);
 }
 
 #[test]
@@ -483,7 +494,10 @@ fn the_last_group_has_ended_whatever_a_node_that_lags_believes() {
     let seen = [knowing("a", &newer), knowing("b", &overview())];
     assert_eq!(problem_texts(&seen), ["none"]);
     assert_eq!(
-        (report::from_statuses(&seen).groups.len(), missing(&report::from_statuses(&seen), None)),
+        (
+            report::from_statuses(&seen).groups.len(),
+            still_missing(report::from_statuses(&seen), None)
+        ),
         (1, None)
     );
 }
@@ -660,5 +674,5 @@ z     1      0              yes
     for line in ["zone\tx\t2\t2\tno\t0,1", "located\td\tz", "dedicated\t1"] {
         assert!(plain.lines().any(|shown| shown == line), "{line} is not in\n{plain}");
     }
-    assert_eq!(missing(&report, None), None);
+    assert_eq!(still_missing(report, None), None);
 }
