@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::from_ref;
 use std::time::Duration;
 
 use api::topology::{State, Topology, TopologyChange, Zone};
@@ -10,10 +11,14 @@ use node::Node;
 use raft::group::view::Cluster;
 use space::Work;
 
-use super::policy::is_needed;
+use super::policy::groups_needing;
 
 /// How long a copy waits for a node that does not work, before another may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
+
+/// How long a failing node that is being replaced makes the next one wait. Its replicas may have
+/// nowhere to go.
+const TURN_MAX: Duration = Duration::from_secs(600);
 
 /// The health of all nodes, as one node has observed it. It is not replicated.
 #[derive(Clone, Debug, Default)]
@@ -57,9 +62,6 @@ impl Health {
         let is_fit = |id| cluster.candidate(&node.space, id).is_fit();
         health.fit_to_lead.extend(is_fit(cluster.me).then_some(cluster.me));
 
-        let failing = topology.members().filter_map(|(id, _)| Some((id, node.failing_for(id)?)));
-        health.record_failing(topology, failing.collect());
-
         for (id, member) in topology.members() {
             let Some(peer) = view.peers.get(&id) else { continue };
             health.addresses.extend(peer.current_address().map(|address| (id, address)));
@@ -79,6 +81,9 @@ impl Health {
 
             health.record_outage(topology, id, peer.contact.silence(member.incarnation));
         }
+
+        let failing = topology.members().filter_map(|(id, _)| Some((id, node.failing_for(id)?)));
+        health.record_failing(topology, failing.collect());
         health
     }
 
@@ -94,12 +99,22 @@ impl Health {
             self.record_outage(topology, id, failing_for);
         }
 
+        let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
+        let turn_end = replace_after.unwrap_or_default().saturating_add(TURN_MAX);
         let mut due: Vec<_> = nodes.into_iter().collect();
-        due.retain(|(id, _)| self.dead.contains(id) && is_needed(topology, *id));
+        due.retain(|(id, failing_for)| {
+            self.dead.contains(id) && *failing_for < turn_end && self.can_move(topology, *id)
+        });
         due.sort_by_key(|(id, failing_for)| (Reverse(*failing_for), *id));
         for (later, _) in due.iter().skip(1) {
             self.dead.remove(later);
         }
+    }
+
+    /// Returns whether the node is needed in a group that has a working majority to replace it.
+    fn can_move(&self, topology: &Topology, node: NodeId) -> bool {
+        let mut own = groups_needing(topology, node);
+        own.any(|group| majority::agrees(from_ref(&group.settled_voters), |id| self.works(id)))
     }
 
     fn record_outage(&mut self, topology: &Topology, node: NodeId, outage: Duration) {
@@ -128,7 +143,7 @@ impl Health {
     }
 
     pub(super) fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
-        majority::agrees(std::slice::from_ref(voters), |id| self.is_reachable(id))
+        majority::agrees(from_ref(voters), |id| self.is_reachable(id))
     }
 
     /// Returns whether a majority of the group's settled voters is reachable.
@@ -143,7 +158,7 @@ impl Health {
     /// majority is pointless.
     pub(crate) fn has_lost(&self, topology: &Topology, voters: &BTreeSet<NodeId>) -> bool {
         let remains = |id| topology.state(id) < Some(State::Leaving) && !self.dead.contains(&id);
-        !majority::agrees(std::slice::from_ref(voters), |id| self.is_reachable(id) || remains(id))
+        !majority::agrees(from_ref(voters), |id| self.is_reachable(id) || remains(id))
     }
 
     /// Returns the changes that would record the zones that the nodes report. A node that is

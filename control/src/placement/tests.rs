@@ -396,3 +396,29 @@ fn of_two_failing_nodes_the_second_is_replaced_only_after_the_first() {
     model.health.record_failing(&model.topology, failing.into());
     assert_eq!(model.health.dead, [voters[0], voters[1]].into());
 }
+
+#[test]
+fn a_failing_node_that_is_not_replaced_holds_up_the_next_for_only_ten_minutes() {
+    let mut model = Model::new(5, 5);
+    model.topology.settings.replace_after_ms = Some(60_000);
+    let failing = [(NodeId(1), 100), (NodeId(2), 660)];
+    let failing = failing.map(|(id, seconds)| (id, std::time::Duration::from_secs(seconds)));
+
+    model.health.record_failing(&model.topology, failing.into());
+    assert_eq!(model.health.dead, ids([1, 2]));
+}
+
+#[test]
+fn a_failing_node_whose_groups_cannot_replace_it_holds_up_no_other() {
+    let mut model = Model::new(5, 3);
+    model.topology.settings.replace_after_ms = Some(60_000);
+    for (gid, group) in &mut model.topology.groups {
+        let voters = if *gid == GroupId::META { ids([1, 2, 3]) } else { ids([1, 4, 5]) };
+        (group.settled_voters, group.voters) = (voters.clone(), voters);
+    }
+    let failing = [(NodeId(1), 100), (NodeId(4), 200)];
+    let failing = failing.map(|(id, seconds)| (id, std::time::Duration::from_secs(seconds)));
+
+    model.health.record_failing(&model.topology, failing.into());
+    assert_eq!(model.health.dead, ids([1, 4]));
+}
