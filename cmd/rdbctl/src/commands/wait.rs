@@ -27,8 +27,8 @@ use crate::value::duration;
   rdbctl wait
   rdbctl wait --nodes 3 --for 2m && rdbctl put users alice 1
 
-A node is ready if its own status says so. Without --nodes, the command also waits until no replica
-or shard is moving and no member is dead.")]
+A node is ready if its own status says so, and none of its replicas has stepped aside. Without
+--nodes, the command also waits until no replica or shard is moving and no member is dead.")]
 pub(super) struct WaitArgs {
     /// Wait for only this many ready nodes [default: all nodes, and a response from every
     /// endpoint].
@@ -177,7 +177,7 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
     let wanted = nodes.map_or(known, |nodes| usize::try_from(nodes).unwrap_or(usize::MAX));
     if ready < wanted {
         let text = format!("{ready} of {wanted} nodes are ready");
-        let absent = report.nodes.iter().find(|node| !is_ready(node));
+        let absent = report.nodes.iter().find(|node| !is_ready(report, node));
         return Some(match absent {
             Some(NodeHealth { name, reason: Some(reason), .. }) => {
                 format!("{text}; {name}: {reason}")
@@ -189,6 +189,9 @@ fn members(report: &Report, nodes: Option<u32>) -> Option<String> {
                 format!("{text}; {name} is not reachable")
             }
             Some(NodeHealth { name, ready: None, .. }) => format!("{text}; no status from {name}"),
+            Some(NodeHealth { name, ready: Some(true), .. }) => {
+                format!("{text}; {name} is stalled")
+            }
             Some(NodeHealth { name, .. }) => format!("{text}; {name} is not ready"),
             None => text,
         });
@@ -209,12 +212,16 @@ fn zones(report: &Report, wanted: usize) -> Option<String> {
 }
 
 fn ready(report: &Report) -> usize {
-    report.nodes.iter().filter(|node| is_ready(node)).count()
+    report.nodes.iter().filter(|node| is_ready(report, node)).count()
 }
 
 /// Only the node's own report counts. The others still reach it for a moment after it has ended.
-fn is_ready(node: &NodeHealth) -> bool {
-    node.ready == Some(true)
+///
+/// A node with a replica that has stepped aside may pass `/readyz`, but its group cannot spare
+/// another node.
+fn is_ready(report: &Report, node: &NodeHealth) -> bool {
+    let is_at_fault = report.stalls.iter().any(|stall| stall.at_fault && stall.node == node.name);
+    node.ready == Some(true) && !is_at_fault
 }
 
 fn silent(report: &Report) -> Option<String> {
@@ -270,6 +277,15 @@ mod tests {
         let stall = Stall::new("a", api::GroupId(2), Stage::Write, Duration::from_secs(5));
         let report = Report { stalls: vec![stall], ..whole() };
         assert_eq!(missing(&report, Some(1)).unwrap(), "writes wait too long in group 2");
+    }
+
+    #[test]
+    fn a_node_whose_replica_has_stepped_aside_is_not_ready() {
+        let mut stall = Stall::new("c", api::GroupId(2), Stage::Contact, Duration::from_secs(5));
+        stall.at_fault = true;
+        let report = Report { stalls: vec![stall], ..whole() };
+        assert_eq!(missing(&report, None).unwrap(), "2 of 3 nodes are ready; c is stalled");
+        assert_eq!(missing(&report, Some(2)), None);
     }
 
     #[test]
