@@ -24,7 +24,7 @@ pub(super) const FOLDER: &str = "diverged";
 const LOST_WRITES: &str = "lost-writes";
 const OUTVOTED: &str = "outvoted";
 
-/// Where a folder is put together.
+/// Where a folder is put together. Each group has its own, because several may be closed at once.
 const PARTIAL: &str = "partial";
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub(crate) fn keep(data: &Path, gid: GroupId, state: &DivergedState) -> Result<(
     if kept.exists() {
         return Ok(());
     }
-    let partial = data.join(FOLDER).join(PARTIAL);
+    let partial = data.join(FOLDER).join(format!("{PARTIAL}-{gid}"));
     fs::create_dir_all(data.join(FOLDER)).or_fault("create directory", &partial)?;
     remove_folder(&partial)?;
 
@@ -179,6 +179,25 @@ mod tests {
         assert_eq!(fs::read(kept.join("state/1/data.mdb")).unwrap(), b"old");
         assert_eq!(fs::read(kept.join("replication/journal")).unwrap(), b"old");
         assert!(kept.join("state/0/data.mdb").exists() && !kept.join("state/1/lock.mdb").exists());
+    }
+
+    #[test]
+    fn replicas_that_are_closed_together_keep_their_own_files() {
+        let data = directory();
+        let data = data.path();
+        for found_ms in 0..20 {
+            let state = &DivergedState { found_ms, ..diverged(OUTVOTED) };
+            std::thread::scope(|scope| {
+                for gid in [GroupId(0), GroupId(1)] {
+                    scope.spawn(move || {
+                        keep(data, gid, state).unwrap();
+                        let states = folder(data, gid, state).join(STATE_FOLDER);
+                        assert!(states.join(format!("{gid}/data.mdb")).exists());
+                        assert_eq!(fs::read_dir(states).unwrap().count(), 1);
+                    });
+                }
+            });
+        }
     }
 
     #[test]

@@ -276,7 +276,14 @@ async fn data_groups_that_differ_are_repaired_without_a_restart_while_they_take_
     };
     tokio::select! { () = write => unreachable!(), () = repaired => {} }
     wait_until_equal(&cluster).await;
-    assert!(!odd.log().contains("restarting to recover"), "{}", odd.log());
+    assert!((1..=4).all(|gid| {
+        kept_folders(odd).iter().any(|folder| folder.join(format!("state/{gid}")).exists())
+    }));
+
+    // The bug may also change the meta group, which cannot be closed alone.
+    let log = odd.log();
+    let mut restarts = log.lines().filter(|line| line.contains("restarting to recover"));
+    assert!(restarts.all(|line| line.contains("the replica of group 0 ")), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
