@@ -141,10 +141,7 @@ async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, 
         restart::on_bus_error(&node).map_err(Failure::cannot("catch SIGBUS"))?;
     }
     follow_seeds(&node, &config);
-    match records {
-        Some(records) => drop(tokio::spawn(records.keep(Arc::clone(&node)))),
-        None => tracing::info!("{}", record::NO_PLACE),
-    }
+    keep_records(&node, records);
     let control = Control::new(Arc::clone(&node), SystemEntropy.number());
 
     let options = server_options(&config)?;
@@ -192,6 +189,14 @@ async fn serve(mut config: Config, restore: Option<Restore>) -> Result<Stopped, 
     node.stop().await;
     tracing::info!("stopped");
     restored.map(|()| restart.unwrap_or(Stopped::Finally))
+}
+
+/// Keeps the record of the node's cluster current, or says that there is no place for it.
+fn keep_records(node: &Arc<node::Node>, records: Option<Records>) {
+    match records {
+        Some(records) => drop(tokio::spawn(records.keep(Arc::clone(node)))),
+        None => tracing::info!("{}", record::NO_PLACE),
+    }
 }
 
 /// Completes the server's settings with what depends on this machine.

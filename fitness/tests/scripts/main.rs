@@ -20,6 +20,8 @@
 //! | `outvoted n1 1`, `contradicted n1 1`, `overgrown n1 1` | its replica must be replaced |
 //! | `heal n1` | ends all of the above |
 
+#![cfg(test)]
+
 mod invariants;
 mod world;
 
