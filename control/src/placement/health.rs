@@ -11,8 +11,6 @@ use node::Node;
 use raft::group::view::Cluster;
 use space::Work;
 
-use super::policy::groups_needing;
-
 /// How long a copy waits for a node that does not work, before another may take the replica.
 const AWAY_AFTER: Duration = Duration::from_secs(15);
 
@@ -111,10 +109,11 @@ impl Health {
         }
     }
 
-    /// Returns whether the node is needed in a group that has a working majority to replace it.
+    /// Returns whether the node votes in a group that has a working majority to replace it.
     fn can_move(&self, topology: &Topology, node: NodeId) -> bool {
-        let mut own = groups_needing(topology, node);
-        own.any(|group| majority::agrees(from_ref(&group.settled_voters), |id| self.works(id)))
+        let voters = topology.groups.values().map(|group| &group.settled_voters);
+        let mut own = voters.filter(|voters| voters.contains(&node));
+        own.any(|voters| majority::agrees(from_ref(voters), |id| self.works(id)))
     }
 
     fn record_outage(&mut self, topology: &Topology, node: NodeId, outage: Duration) {

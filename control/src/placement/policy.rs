@@ -253,18 +253,10 @@ pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<TopologyChang
 
 /// Returns whether the node has a replica of a data group, or a vote in the meta group.
 pub(super) fn is_needed(topology: &Topology, node: NodeId) -> bool {
-    groups_needing(topology, node).next().is_some()
-}
-
-pub(super) fn groups_needing(
-    topology: &Topology,
-    node: NodeId,
-) -> impl Iterator<Item = &Placement> {
-    let needing = topology.groups.iter().filter(move |(gid, placement)| match **gid {
+    topology.groups.iter().any(|(gid, placement)| match *gid {
         GroupId::META => votes(placement, node),
         _ => placement.phase(node).is_some_and(|phase| phase != Phase::Left),
-    });
-    needing.map(|(_, placement)| placement)
+    })
 }
 
 fn votes(placement: &Placement, node: NodeId) -> bool {
