@@ -38,16 +38,18 @@ fn every_script_holds() {
     assert!(!scripts.is_empty());
 
     let mut wrong = Vec::new();
+    let mut printed = Vec::new();
     for path in scripts {
         let script = fs::read_to_string(&path).unwrap();
         let ran = run_script(&script);
         if ran != script && std::env::var_os("UPDATE_SCRIPTS").is_some() {
             fs::write(&path, ran).unwrap();
         } else if ran != script {
-            wrong.push(format!("== {}\n{ran}", path.display()));
+            wrong.push(path.file_name().unwrap().to_owned());
+            printed.push(format!("== {}\n{ran}", path.display()));
         }
     }
-    assert!(wrong.is_empty(), "these scripts now print:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "the scripts {wrong:?} now print:\n{}", printed.join("\n"));
 }
 
 /// Runs a script, and returns it with the actual output in place of the expected output.

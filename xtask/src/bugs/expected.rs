@@ -184,13 +184,9 @@ pub(crate) const EXPECTED: [Expected; 33] = [
     Expected { bug: "repair-takes-majority", layer: RULES, says: &["HEAL-1:"] },
     Expected { bug: "repair-out-of-turn", layer: RULES, says: &["HEAL-2:"] },
     Expected { bug: "most-nodes-unready", layer: RULES, says: &["HEAL-3:"] },
-    Expected {
-        bug: "restart-for-one-replica",
-        layer: RULES,
-        says: &["n3 restarts for group 1 (outvoted)"],
-    },
-    Expected { bug: "one-peer-is-proof", layer: RULES, says: &["scripts/lag"] },
-    Expected { bug: "every-leader-yields", layer: RULES, says: &["scripts/overload"] },
+    Expected { bug: "restart-for-one-replica", layer: RULES, says: &[r#""outvoted""#] },
+    Expected { bug: "one-peer-is-proof", layer: RULES, says: &[r#""lag""#] },
+    Expected { bug: "every-leader-yields", layer: RULES, says: &[r#""overload""#] },
 ];
 
 impl fmt::Display for Expected {
