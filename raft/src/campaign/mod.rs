@@ -1,7 +1,7 @@
 //! Elections and leadership transfer.
 //!
 //! openraft decides when to campaign and which candidate wins. This module carries votes, pre-votes
-//! and transfers between nodes: [`request_vote`] and [`send_transfer`] send them, and
+//! and transfers between nodes: `request_vote` and `send_transfer` send them, and
 //! [`CampaignService`] handles them. The service also handles the leadership checks of linearizable
 //! reads ([`crate::request::confirmations`]).
 //!
