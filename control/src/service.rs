@@ -18,6 +18,7 @@ use api::service::{
     Written,
 };
 use api::snapshot::SnapshotRequested;
+use api::stall::CutOff;
 use api::status::{Diagnostics, Status};
 
 use crate::{Control, backup, coordination, placement, quotas, reports, sharding, upgrade};
@@ -134,8 +135,8 @@ impl Monitor for Control {
         self.node.readiness()
     }
 
-    fn is_cut_off(&self) -> bool {
-        self.node.member.get().is_some_and(|cluster| cluster.view().standing.is_cut_off)
+    fn cut_off(&self) -> Option<CutOff> {
+        self.node.member.get()?.view().standing.cut_off
     }
 
     fn is_stalled(&self) -> bool {

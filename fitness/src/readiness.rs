@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::GroupId;
-use api::stall::Stage;
+use api::stall::{CutOff, Stage};
 use failpoints::InjectedBug;
 
 use crate::input::{GroupSample, Input};
@@ -103,7 +103,9 @@ impl Readiness {
     pub(crate) fn add_verdicts(&mut self, output: &mut Output) {
         match self.verdict {
             Some(Evidence::Node(stage)) => output.standing.failing = Some(stage),
-            Some(Evidence::Link) => output.standing.is_cut_off = true,
+            Some(Evidence::Link) => {
+                output.standing.cut_off.get_or_insert(CutOff::Leader);
+            }
             None => {}
         }
 

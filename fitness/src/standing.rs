@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::stall::Stage;
+use api::stall::{CutOff, Stage};
 use api::{GroupId, Unavailable};
 
 use crate::life::Life;
@@ -26,9 +26,8 @@ pub struct Standing {
     pub yields: bool,
     /// The stage at which this node has been at fault for so long that it is not ready.
     pub failing: Option<Stage>,
-    /// Whether this node hears neither a meta majority nor majorities of all data groups, or its
-    /// requests keep failing on the way to a leader.
-    pub is_cut_off: bool,
+    /// What this node has failed to reach for the stall timeout.
+    pub cut_off: Option<CutOff>,
     /// Whether this node is at fault, or was recently too slow for a group that it led.
     pub avoids_leading: bool,
     /// Whether it avoids leading because writes timed out.
@@ -64,7 +63,7 @@ impl Standing {
 
     /// Whether this node fails requests that another node may serve.
     pub fn is_stalled(&self) -> bool {
-        self.is_cut_off || self.faults.keys().any(|group| self.rejects(*group))
+        self.cut_off.is_some() || self.faults.keys().any(|group| self.rejects(*group))
     }
 
     /// Fails unless this node's replica may serve. Gateways and clients retry that elsewhere.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::stall::CutOff;
 use api::{GroupId, NodeId};
 
 use crate::input::Input;
@@ -92,8 +93,9 @@ impl Fitness {
         }
 
         let is_unheard = |(_, group): (_, &Tracker)| !group.hears_majority;
-        output.standing.is_cut_off = self.groups.range(..=GroupId::META).any(is_unheard)
+        let lacks_majority = self.groups.range(..=GroupId::META).any(is_unheard)
             && self.groups.range(GroupId(1)..).any(is_unheard);
+        output.standing.cut_off = lacks_majority.then_some(CutOff::Majority);
 
         self.readiness.sample(readiness::evidence(tick, &self.groups), limits);
         self.readiness.end_catch_up(input);

@@ -24,6 +24,7 @@ use api::service::{
     Transaction, WatchRequest, WatchStream, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
+use api::stall::CutOff;
 use api::status::{Diagnostics, Status};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -111,7 +112,7 @@ backend! {
         fn status() -> Status;
         fn diagnostics() -> Diagnostics;
         fn readiness() -> Vec<Check>;
-        fn is_cut_off() -> bool;
+        fn cut_off() -> Option<CutOff>;
         fn is_stalled() -> bool;
         fn cluster_time_ms() -> u64;
         fn lacks_leader(collection: &str) -> bool;

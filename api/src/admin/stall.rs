@@ -6,6 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::GroupId;
 
+/// What a node that has no defect of its own fails to reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CutOff {
+    /// A leader that the other nodes reach, so they serve the requests that fail here.
+    Leader,
+    /// A majority of the meta group and of some data group. All nodes may be in that state.
+    Majority,
+}
+
 /// What a node waits for in one group. An earlier stage can hold up the later ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StallStage"))]

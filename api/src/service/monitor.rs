@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::LogPosition;
 use crate::metrics::Metrics;
 use crate::query::Stats;
+use crate::stall::CutOff;
 use crate::status::{Diagnostics, Status};
 use crate::{GroupId, NodeId};
 
@@ -19,8 +20,8 @@ pub trait Monitor {
     /// Returns the checks that decide whether a proxy should send requests to this node.
     fn readiness(&self) -> Vec<Check>;
 
-    /// Whether this node has not heard from a majority for some seconds.
-    fn is_cut_off(&self) -> bool;
+    /// Returns what this node has failed to reach for some seconds.
+    fn cut_off(&self) -> Option<CutOff>;
 
     /// Whether this node fails requests that another node may serve: it is cut off, or at fault.
     fn is_stalled(&self) -> bool;

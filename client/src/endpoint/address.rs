@@ -51,7 +51,7 @@ impl Address {
         self.rank().is_some_and(|rank| rank > Instant::now())
     }
 
-    /// Whether another attempt would probably cost a timeout. A refusal costs nothing.
+    /// Whether another attempt would probably cost a timeout. A closed port costs none.
     pub(super) fn is_hung(&self) -> bool {
         self.state.lock().hung_at.is_some_and(|at| at.elapsed() < HUNG_FOR)
     }

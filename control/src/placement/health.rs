@@ -16,7 +16,7 @@ const AWAY_AFTER: Duration = Duration::from_secs(15);
 
 /// How long a failing node that is being replaced makes the next one wait. Its replicas may have
 /// nowhere to go.
-const TURN_MAX: Duration = Duration::from_secs(600);
+const REPLACEMENT_WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// The health of all nodes, as one node has observed it. It is not replicated.
 #[derive(Clone, Debug, Default)]
@@ -98,7 +98,7 @@ impl Health {
         }
 
         let replace_after = topology.settings.replace_after_ms.map(Duration::from_millis);
-        let turn_end = replace_after.unwrap_or_default().saturating_add(TURN_MAX);
+        let turn_end = replace_after.unwrap_or_default().saturating_add(REPLACEMENT_WAIT_MAX);
         let mut due: Vec<_> = nodes.into_iter().collect();
         due.retain(|(id, failing_for)| {
             self.dead.contains(id) && *failing_for < turn_end && self.can_move(topology, *id)

@@ -325,7 +325,7 @@ fn changes(id: NodeId, before: &Standing, now: &Standing) -> Vec<String> {
 
     let readiness = |standing: &Standing| match standing.failing {
         Some(stage) => format!("failing ({})", stage.name()),
-        None if standing.is_cut_off => "cut off".to_owned(),
+        None if standing.cut_off.is_some() => "cut off".to_owned(),
         None => "ready".to_owned(),
     };
     if readiness(before) != readiness(now) {

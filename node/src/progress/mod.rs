@@ -1,4 +1,4 @@
-//! Lets `fitness` judge this node at every tick, publishes its verdicts, and starts its actions.
+//! Runs `fitness` for this node at every tick, publishes its verdicts, and starts its actions.
 
 mod log;
 pub(crate) mod probes;

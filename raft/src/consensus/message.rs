@@ -188,10 +188,10 @@ pub(crate) fn read_transfer(
 
 /// Encodes the response to a leadership transfer. It is empty if the member accepted.
 pub(crate) fn transfer_response(
-    refusal: Option<&TransferLeaderError<Types>>,
+    error: Option<&TransferLeaderError<Types>>,
 ) -> peer::TransferResponse {
     use peer::transfer_response::{LogNotFlushed, Refusal, VoteChanged};
-    let refusal = refusal.map(|refusal| match refusal {
+    let refusal = error.map(|error| match error {
         TransferLeaderError::VoteChanged { expected, actual } => {
             Refusal::VoteChanged(VoteChanged {
                 expected: Some(vote(expected)),

@@ -5,6 +5,7 @@
 //! requests. Neither requires a leader, or a single election would take every node out of a proxy.
 
 use api::service::Check;
+use api::stall::CutOff;
 use api::wire::headers::TIME;
 use axum::http::StatusCode;
 
@@ -32,10 +33,16 @@ pub(crate) async fn ready(request: Request<'_>) -> Result<Reply, HttpError> {
         // Disks fill up together, and reads and deletes must still reach the nodes.
         checks.retain(|check| check.name != Check::STORAGE);
     }
+
+    let cut_off = request.state().service.cut_off();
+    if is_set("serving") || is_set("majority") {
+        let why = "requests fail on the way to a leader that the other nodes reach";
+        let failure = (cut_off == Some(CutOff::Leader)).then(|| why.to_owned());
+        checks.push(Check { name: "leaders", failure });
+    }
     if is_set("majority") {
-        let is_cut_off = request.state().service.is_cut_off();
-        let why = "this node hears no majority, or does not reach a leader";
-        let failure = is_cut_off.then(|| why.to_owned());
+        let why = "this node hears no majority";
+        let failure = (cut_off == Some(CutOff::Majority)).then(|| why.to_owned());
         checks.push(Check { name: "majority", failure });
     }
 

@@ -22,6 +22,7 @@ use api::service::{
     EtcdSnapshot, Found, Get, Kv, Monitor, OutsideId, Page, Range, Reporter, RequestError, Revised,
     Route, Row, Scan, Transacted, Transaction, Write, WriteResult, Written,
 };
+use api::stall::CutOff;
 use api::status::{Diagnostics, Status};
 use api::{GroupId, RequestId, Verdict};
 use bytes::Bytes;
@@ -41,8 +42,8 @@ pub struct Fake {
     resumed: Notify,
     /// The reason why the node is not ready, if it is not.
     pub unready: Mutex<Option<String>>,
-    /// Whether the node reports that it hears no majority.
-    pub cut_off: Mutex<bool>,
+    /// What the node reports that it does not reach.
+    pub cut_off: Mutex<Option<CutOff>>,
     /// The cluster's time, if it differs from this machine's.
     pub time_ms: Mutex<Option<u64>>,
     /// The status to report instead of the minimal default.

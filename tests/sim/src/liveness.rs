@@ -162,7 +162,7 @@ pub fn gets_requests(testbed: &Testbed<'_>, n: usize) -> bool {
     let passes = |check: &Check| check.failure.is_none() || check.name == Check::STORAGE;
     let checks = testbed.node(n).inspect(|_| node.readiness());
     checks.iter().flatten().all(passes)
-        && node.cluster().is_ok_and(|cluster| !cluster.view().standing.is_cut_off)
+        && node.cluster().is_ok_and(|cluster| cluster.view().standing.cut_off.is_none())
 }
 
 /// Returns the stalls that node `n` reports of itself.

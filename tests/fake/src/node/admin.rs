@@ -13,6 +13,7 @@ use api::service::{
     Admin, Auth, Call, Check, LocalStore, Monitor, PeerReport, Reporter, RequestError, Topic,
 };
 use api::snapshot::{Goal, SnapshotRequested};
+use api::stall::CutOff;
 use api::status::{Diagnostics, GroupStatus, Status};
 use api::{GroupId, MetaOperation};
 use bytes::Bytes;
@@ -174,12 +175,12 @@ impl Monitor for Fake {
         vec![Check { name: "storage", failure: self.unready.lock().clone() }]
     }
 
-    fn is_cut_off(&self) -> bool {
+    fn cut_off(&self) -> Option<CutOff> {
         *self.cut_off.lock()
     }
 
     fn is_stalled(&self) -> bool {
-        self.is_cut_off()
+        self.cut_off().is_some()
     }
 
     fn cluster_time_ms(&self) -> u64 {
@@ -188,7 +189,7 @@ impl Monitor for Fake {
     }
 
     fn lacks_leader(&self, _: &str) -> bool {
-        self.is_cut_off()
+        self.cut_off().is_some()
     }
 
     fn group_of(&self, _: &str, _: Option<&[u8]>) -> Option<GroupId> {
