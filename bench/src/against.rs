@@ -5,7 +5,7 @@
 //! therefore a second apart, and each round yields its own ratio. The report also compares the
 //! nodes' CPU time per call, including work that they defer until the other cluster's turn.
 
-use std::path::{self, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -100,10 +100,7 @@ impl Against {
     async fn start(&self) -> Result<[Side; 2], String> {
         let Scope { groups, keys, .. } = self.scope;
         let mut options = settings::defaults().groups(self.other_groups.unwrap_or(groups));
-        if let Some(binary) = &self.other {
-            let found = path::absolute(binary).ok().filter(|path| path.is_file());
-            options = options.binary(&found.ok_or(format!("{} is no file", binary.display()))?);
-        }
+        options = settings::with_binary(options, self.other.as_deref())?;
         options = settings::change(options, &self.other_set)?;
         let (mut this, other) = tokio::try_join!(
             Box::pin(self.start_side("this", settings::defaults().groups(groups), keys)),

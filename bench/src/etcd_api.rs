@@ -1,11 +1,12 @@
 //! Benchmarks of the etcd API.
 //!
-//! * [`compare`] measures rdb and etcd, and [`report`] prints the results.
+//! * [`compare`] lets each [`contestant`] take its turns, and [`report`] prints the results.
 //! * [`large`] operates a store that exceeds its node's memory.
 //! * [`recovery`] compares how long rdb and etcd take to recover.
 //! * All run the [`workloads`] of etcd's Go client on servers that [`member`] starts.
 
 mod compare;
+mod contestant;
 mod large;
 mod member;
 mod recovery;

@@ -80,6 +80,7 @@ Examples:
   bench against /path/to/rdb --only https,grpc --clients 64,256 --rounds 20 --seconds 2
   bench against --other-set runtime.workers=1 --only grpc/get
   bench etcd compare --chart docs/speed.svg
+  bench etcd compare --other old/rdb --only batch-update,update-1
   bench etcd compare --objects 1000000 --only count,first-page --rdb-alone
   bench etcd large --objects 200000 --memory-mib 512
   bench etcd recovery --rounds 3

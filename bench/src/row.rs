@@ -140,10 +140,19 @@ impl fmt::Display for Row {
     }
 }
 
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
+pub(crate) fn median(values: Vec<f64>) -> f64 {
+    quantile(values, 0.5)
+}
+
+/// Returns the value that this `share` of the values do not exceed, interpolated. 0 without values.
+pub(crate) fn quantile(mut values: Vec<f64>, share: f64) -> f64 {
     values.sort_by(f64::total_cmp);
-    let middle = |back: usize| values.get((values.len() - back) / 2).copied().unwrap_or(0.0);
-    if values.is_empty() { 0.0 } else { f64::midpoint(middle(1), middle(0)) }
+    let rank = share * values.len().saturating_sub(1) as f64;
+    let weighted = values.iter().enumerate().map(|(index, value)| {
+        let weight = 1.0 - (index as f64 - rank).abs();
+        if weight > 0.0 { weight * value } else { 0.0 }
+    });
+    weighted.sum()
 }
 
 pub(crate) fn geometric_mean(values: &[f64]) -> f64 {

@@ -1,5 +1,6 @@
 //! The settings with which the benchmarks start rdb.
 
+use std::path::{self, Path};
 use std::thread::available_parallelism;
 
 use tests::Options;
@@ -25,4 +26,11 @@ pub(crate) fn change(options: Options, settings: &[String]) -> Result<Options, S
         Some((name, value)) => Ok(options.set(name, value)),
         None => Err(format!("the setting `{setting}` is not of the form NAME=VALUE")),
     })
+}
+
+/// Makes the nodes run another build of `rdb`, if one is given.
+pub(crate) fn with_binary(options: Options, binary: Option<&Path>) -> Result<Options, String> {
+    let Some(binary) = binary else { return Ok(options) };
+    let found = path::absolute(binary).ok().filter(|path| path.is_file());
+    Ok(options.binary(&found.ok_or(format!("{} is no file", binary.display()))?))
 }

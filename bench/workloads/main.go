@@ -24,6 +24,8 @@ var (
 	valueBytes     = flag.Int("value-bytes", 3000, "mean size of an object, at least 400")
 	incompressible = flag.Bool("incompressible", false, "use random bytes as values")
 	duration       = flag.Duration("duration", 0, "time for which an operation is repeated")
+	turns          = flag.Int("turns", 1, "runs that share the objects of create")
+	turn           = flag.Int("turn", 0, "the number of this run, from 0")
 	attempts       = flag.Int("attempts", 6, "failures of one operation that end the workload")
 	timeout        = flag.Duration("timeout", 30*time.Minute, "time limit of the workload")
 	writeRate      = flag.Int("write-rate", 200, "puts per second of background-writes")
@@ -44,8 +46,12 @@ var workloads = map[string]func(*store) result{
 	"list-namespace":    func(s *store) result { return s.listNamespace(4) },
 	"list-all":          (*store).listAll,
 	"small-put":         func(s *store) result { return s.smallPut(256) },
+	"batch-update":      func(s *store) result { return s.batchUpdate(16) },
+	"batch-create":      func(s *store) result { return s.batchCreate(16) },
+	"batch-delete":      func(s *store) result { return s.batchDelete(16) },
 	"watch-fanout":      (*store).watchFanout,
 	"keepalive":         func(s *store) result { return s.keepAlive(64) },
+	"keepalive-stream":  func(s *store) result { return s.keepAliveStream(12) },
 	"lock":              func(s *store) result { return s.lock(16) },
 	"background-writes": func(s *store) result { return s.backgroundWrites(16) },
 }

@@ -35,6 +35,11 @@ func repeat(clients int, op operation) result {
 	return measure(clients, func(n int) bool { return n == 0 || time.Since(start) <= *duration }, op)
 }
 
+// times runs the operation a fixed number of times.
+func times(clients, count int, op operation) result {
+	return measure(clients, func(n int) bool { return n < count }, op)
+}
+
 // measure runs operations for as long as proceed allows. Time in proceed is not latency.
 func measure(clients int, proceed func(n int) bool, op operation) result {
 	var started, work, failures atomic.Int64

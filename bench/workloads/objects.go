@@ -19,9 +19,14 @@ func namespace(n int) string {
 	return fmt.Sprintf("%sns-%03d/", prefix, n)
 }
 
-// key names the nth object. A multiplicative hash scatters the names without collisions.
+// scatter is a multiplicative hash without collisions.
+func scatter(n int) uint32 {
+	return uint32(n) * 2654435761
+}
+
+// key names the nth object.
 func key(n int) string {
-	return fmt.Sprintf("%spod-%08x", namespace(n%namespaces), uint32(n)*2654435761)
+	return fmt.Sprintf("%spod-%08x", namespace(n%namespaces), scatter(n))
 }
 
 func randomKey() string {

@@ -32,11 +32,13 @@ func (s *store) overwrite() error {
 	return err
 }
 
-// create writes every object once.
+// create writes this turn's share of the objects once.
 func (s *store) create(clients int) result {
-	return measure(clients, func(n int) bool { return n < *objects }, func(_, n int) (int, error) {
-		logProgress(n)
-		return 1, s.swap(key(n), 0)
+	first := *objects * *turn / *turns
+	end := *objects * (*turn + 1) / *turns
+	return times(clients, end-first, func(_, n int) (int, error) {
+		logProgress(first + n)
+		return 1, s.swap(key(first+n), 0)
 	})
 }
 

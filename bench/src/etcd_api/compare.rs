@@ -1,26 +1,19 @@
 //! Compares three rdb nodes with three etcd members, on what Kubernetes and lock users do.
 //!
-//! Each system runs alone: every workload in order, and then a restart of one member.
+//! The systems take turns at each workload, so that drift in the machine's speed affects all alike.
+//! Each round of turns yields its own ratio.
 
 use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
-use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
-use tests::process;
 
-use super::member::{Member, NODES, bootstrap_rdb, cpu_time, supervise, wait_idle};
-use super::report::{self, Measurement, SystemReport};
-use super::workloads::{CREATE, Values, WORKLOADS, Workloads, parse_objects};
-use crate::row::median;
-use crate::table::mib;
-use crate::{chart, disk_usage, etcd, folder};
-
-const START_MAX: Duration = Duration::from_secs(600);
-const WORKLOAD_MAX: Duration = Duration::from_secs(1_800);
-
-/// The resolution of a process's CPU time.
-const CPU_TICK: Duration = Duration::from_millis(10);
+use super::contestant::Contestant;
+use super::report;
+use super::workloads::{
+    BATCH_CREATE, BATCH_DELETE, CREATE, Values, WORKLOADS, Workloads, parse_objects,
+};
+use crate::{chart, disk_usage, etcd, settings};
 
 /// The arguments of `bench etcd compare`.
 #[derive(Debug, Args)]
@@ -30,19 +23,25 @@ pub(crate) struct EtcdCompare {
     objects: u32,
     #[command(flatten)]
     values: Values,
-    /// Seconds for each workload after `create`. With 0, each makes one operation.
+    /// Turns of each system at each workload. The report shows their medians.
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// Seconds of a turn, unless its work is fixed. With 0, it makes one operation.
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u64).range(..=600))]
     seconds: u64,
-    /// Run only these workloads after `create`.
+    /// Run only these workloads, and those that create their keys.
     #[arg(long, value_delimiter = ',', value_parser = WORKLOADS, value_name = "WORKLOADS")]
     only: Vec<String>,
+    /// Also compare with a cluster of this `rdb` binary.
+    #[arg(long, value_name = "FILE")]
+    other: Option<PathBuf>,
     /// Do not run etcd.
     #[arg(long)]
     rdb_alone: bool,
-    /// A setting of rdb's nodes, such as `limits.memory=4GiB`. May be repeated.
+    /// A setting of this rdb's nodes, such as `limits.memory=4GiB`. May be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
-    /// Draw the ratios into this file, unless a workload failed.
+    /// Draw the ratios to etcd into this file, unless a workload failed.
     #[arg(long, value_name = "FILE.svg", conflicts_with = "rdb_alone")]
     chart: Option<PathBuf>,
 }
@@ -59,104 +58,81 @@ impl EtcdCompare {
         );
         println!("{conditions}");
 
-        let cluster = bootstrap_rdb(NODES, &self.set).await?;
-        let nodes = cluster.nodes.iter().map(|node| Member::start_rdb(node, &[], logs));
-        let rdb = self.measure("rdb", nodes.collect::<Result<_, _>>()?, &workloads).await;
-        drop(cluster);
-        let Some(version) = etcd_version else { return rdb.check_complete() };
+        let mut systems = self.start(logs).await?;
+        report::print_measurements_head();
+        for name in WORKLOADS.into_iter().filter(|name| self.includes(name)) {
+            self.take_turns(&mut systems, &workloads, name).await?;
+        }
+        for system in &mut systems {
+            system.time_restart().await;
+        }
 
-        let folder = folder::temporary()?;
-        let members = Member::start_etcd(NODES, folder.path(), logs)?;
-        let etcd = self.measure(&format!("etcd {version}"), members, &workloads).await;
+        let reports = Vec::from_iter(systems.into_iter().map(|system| system.report));
+        let (rdb, others) = reports.split_first().expect("rdb always runs");
+        let mut bars = Vec::new();
+        for other in others {
+            bars = report::compare_workloads(rdb, other);
+            bars.extend(report::compare_costs(rdb, other));
+        }
+        if others.is_empty() {
+            rdb.print_costs();
+        }
+        reports.iter().try_for_each(report::SystemReport::check_complete)?;
 
-        let mut bars = report::compare_workloads(&rdb, &etcd);
-        bars.extend(report::compare_costs(&rdb, &etcd));
-        rdb.check_complete()?;
-        etcd.check_complete()?;
-        let Some(path) = &self.chart else { return Ok(()) };
+        let Some((path, version)) = self.chart.as_ref().zip(etcd_version) else { return Ok(()) };
         crate::write(path, &chart::draw(&bars, &version, &conditions))
     }
 
-    /// Measures one system as far as possible, and then stops it.
-    async fn measure(
-        &self,
-        system: &str,
-        mut members: Vec<Member>,
-        workloads: &Workloads,
-    ) -> SystemReport {
-        let mut report = SystemReport::begin(system);
-        if let Err(why) = self.run_workloads(&members, workloads, &mut report).await {
-            report.add_failure("the cluster", &why);
-            return report;
+    /// Starts the systems. This rdb is the first, and etcd the last.
+    async fn start(&self, logs: &Path) -> Result<Vec<Contestant>, String> {
+        let options = settings::change(settings::defaults(), &self.set)?;
+        let mut systems = vec![Contestant::start_rdb("rdb", options, logs).await?];
+
+        if self.other.is_some() {
+            let options = settings::with_binary(settings::defaults(), self.other.as_deref())?;
+            systems.push(Contestant::start_rdb("other rdb", options, logs).await?);
         }
-        match time_restart(&mut members).await {
-            Ok(time) => report.add_cost("restart after a kill", "s", time.as_secs_f64()),
-            Err(why) => report.add_failure("the restart", &why),
+        if !self.rdb_alone {
+            systems.push(Contestant::start_etcd(logs).await?);
         }
-        report
+        Ok(systems)
     }
 
-    /// Continues after a failed workload, but not after a member has exited.
-    async fn run_workloads(
+    /// Runs all rounds of one workload. Fails only if a member has exited.
+    async fn take_turns(
         &self,
-        members: &[Member],
+        systems: &mut [Contestant],
         workloads: &Workloads,
-        report: &mut SystemReport,
+        name: &'static str,
     ) -> Result<(), String> {
-        for member in members {
-            supervise(members, START_MAX, member.wait_serving()).await?;
+        systems.iter_mut().for_each(Contestant::begin_workload);
+
+        for round in 0..self.rounds {
+            let flags = [
+                format!("-duration={}s", self.seconds),
+                format!("-turn={round}"),
+                format!("-turns={}", self.rounds),
+            ];
+            // No system always follows the same other one.
+            let mut order = Vec::from_iter(systems.iter_mut());
+            if round % 2 == 1 {
+                order.reverse();
+            }
+            for system in order {
+                system.take_turn(workloads, name, &flags).await?;
+            }
         }
-        let endpoints = Vec::from_iter(members.iter().map(Member::url)).join(",");
-        let flags = [format!("-duration={}s", self.seconds)];
-        let written_before = disk_usage::device_written_bytes();
-        for name in WORKLOADS.into_iter().filter(|name| self.includes(name)) {
-            let before = cpu_time(members);
-            let running = workloads.start(name, &endpoints, &flags)?;
-            match supervise(members, WORKLOAD_MAX, running.finish()).await? {
-                Ok(result) => {
-                    let cpu = cpu_time(members).saturating_sub(before).max(CPU_TICK);
-                    report.add_workload(Measurement { name, result, cpu });
-                }
-                Err(why) => report.add_failure(name, &why),
-            }
-            if name == CREATE {
-                wait_idle(members).await;
-                add_costs(members, written_before, report);
-            }
+
+        for system in systems {
+            system.end_workload(name);
         }
         Ok(())
     }
 
     fn includes(&self, workload: &str) -> bool {
-        workload == CREATE || self.only.is_empty() || self.only.iter().any(|name| name == workload)
+        let is_chosen = |name| self.only.is_empty() || self.only.iter().any(|only| only == name);
+        workload == CREATE
+            || is_chosen(workload)
+            || (workload == BATCH_CREATE && is_chosen(BATCH_DELETE))
     }
-}
-
-/// Adds what the store has cost so far. Each value is the median of the members, or their mean.
-fn add_costs(members: &[Member], written_before: Option<u64>, report: &mut SystemReport) {
-    let of = |bytes: fn(&Member) -> Option<u64>| {
-        median(members.iter().filter_map(bytes).map(mib).collect())
-    };
-    report.add_cost(
-        "anonymous memory",
-        "MiB",
-        of(|member| process::anonymous_bytes(member.pid()?)),
-    );
-    if let Some((before, after)) = written_before.zip(disk_usage::device_written_bytes()) {
-        let per_member = (after - before) / members.len() as u64;
-        report.add_cost("written to disk", "MiB", mib(per_member));
-    }
-    report.add_cost("disk in use", "MiB", of(|member| Some(member.disk_usage().total)));
-    report.add_part("of that, log", "MiB", of(|member| Some(member.disk_usage().log)));
-    report.add_part("of that, state", "MiB", of(|member| Some(member.disk_usage().state)));
-    report.add_part("of that, snapshots", "MiB", of(|member| Some(member.disk_usage().snapshots)));
-}
-
-/// Kills the last member, and returns the time from its start until it serves a read.
-async fn time_restart(members: &mut [Member]) -> Result<Duration, String> {
-    let member = members.last_mut().ok_or("there is no member")?;
-    member.restart()?;
-    let start = Instant::now();
-    supervise(std::slice::from_ref(member), START_MAX, member.wait_serving()).await?;
-    Ok(start.elapsed())
 }

@@ -19,7 +19,7 @@ use super::member::{Member, bootstrap_rdb, supervise};
 use super::workloads::{RunningWorkload, Values, WorkloadResult, Workloads, parse_objects};
 use crate::cgroup::Cgroup;
 use crate::table::{self, NO_VALUE, mib};
-use crate::{disk_usage, folder};
+use crate::{disk_usage, folder, settings};
 
 /// Writes outlast a long stall, which then shows in their errors and latency.
 const WRITE_ATTEMPTS: u32 = 1_000;
@@ -112,7 +112,7 @@ impl Large {
             cgroups: Vec::new(),
             rdbctl: binary::built("rdbctl"),
             workloads: Workloads::build(self.objects, &self.values).await?,
-            cluster: bootstrap_rdb(1, &self.set).await?,
+            cluster: bootstrap_rdb(1, settings::change(settings::defaults(), &self.set)?).await,
             arguments: self,
             logs,
         };

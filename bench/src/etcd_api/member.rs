@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use tests::process::{self, Process};
-use tests::{Cluster, Node, ports, shell};
+use tests::{Cluster, Node, Options, ports, shell};
 use tokio::time::sleep;
 
 use crate::disk_usage::DiskUsage;
+use crate::etcd;
 use crate::phases::until;
-use crate::{etcd, settings};
 
 /// The number of rdb's nodes, and of etcd's members, in a comparison.
 pub(super) const NODES: u16 = 3;
@@ -40,13 +40,13 @@ pub(super) struct Member {
     process: Option<Process>,
 }
 
-/// Bootstraps an rdb cluster with these changed settings, and stops it, so that its nodes can be
-/// started as members. They serve serializable reads locally, as etcd does.
-pub(super) async fn bootstrap_rdb(nodes: u16, changes: &[String]) -> Result<Cluster, String> {
-    let options = settings::defaults().nodes(nodes.into()).set("etcd.serializable", "local");
-    let mut cluster = Box::pin(Cluster::start_with(settings::change(options, changes)?)).await;
+/// Bootstraps an rdb cluster, and stops it, so that its nodes can be started as members.
+/// They serve serializable reads locally, as etcd does.
+pub(super) async fn bootstrap_rdb(nodes: u16, options: Options) -> Cluster {
+    let options = options.nodes(nodes.into()).set("etcd.serializable", "local");
+    let mut cluster = Box::pin(Cluster::start_with(options)).await;
     cluster.end_dev(Signal::SIGTERM);
-    Ok(cluster)
+    cluster
 }
 
 impl Member {
@@ -170,7 +170,6 @@ pub(super) fn cpu_time(members: &[Member]) -> Duration {
 
 /// Waits until the members have ended their background work, or for two minutes.
 pub(super) async fn wait_idle(members: &[Member]) {
-    eprintln!("bench: waiting for background work to end");
     for _ in 0..IDLE_WAIT_SECONDS_MAX {
         let before = cpu_time(members);
         sleep(Duration::from_secs(1)).await;

@@ -6,36 +6,40 @@ use std::time::Duration;
 
 use super::workloads::WorkloadResult;
 use crate::chart::Bar;
-use crate::row::geometric_mean;
+use crate::row::{geometric_mean, median, quantile};
 use crate::table::{self, NO_VALUE};
-
-const COMPARISON_COLUMNS: [&str; 9] = [
-    "workload",
-    "rdb, per second",
-    "etcd, per second",
-    "ratio",
-    "ratio by CPU time",
-    "p99 of rdb, ms",
-    "p99 of etcd, ms",
-    "errors of rdb",
-    "errors of etcd",
-];
 
 /// One workload on one system.
 pub(super) struct Measurement {
     pub(super) name: &'static str,
-    pub(super) result: WorkloadResult,
-    /// The CPU time of all members.
+    pub(super) turns: Vec<WorkloadResult>,
+    /// The CPU time of all members, in all turns.
     pub(super) cpu: Duration,
 }
 
 impl Measurement {
+    fn rates(&self) -> impl Iterator<Item = f64> {
+        self.turns.iter().map(|turn| turn.work / turn.seconds)
+    }
+
     fn per_second(&self) -> f64 {
-        self.result.work / self.result.seconds
+        median(self.rates().collect())
     }
 
     fn per_cpu_second(&self) -> f64 {
-        self.result.work / self.cpu.as_secs_f64()
+        self.turns.iter().map(|turn| turn.work).sum::<f64>() / self.cpu.as_secs_f64()
+    }
+
+    fn p99_ms(&self) -> f64 {
+        median(self.turns.iter().map(|turn| turn.p99_ms).collect())
+    }
+
+    fn max_ms(&self) -> f64 {
+        self.turns.iter().map(|turn| turn.max_ms).fold(0.0, f64::max)
+    }
+
+    fn errors(&self) -> f64 {
+        self.turns.iter().map(|turn| f64::from(turn.errors)).sum()
     }
 }
 
@@ -51,50 +55,54 @@ struct MemberCost {
 /// The results of one system.
 #[derive(Default)]
 pub(super) struct SystemReport {
-    system: String,
+    system: &'static str,
     workloads: Vec<Measurement>,
     costs: Vec<MemberCost>,
     failed: Vec<&'static str>,
 }
 
 impl SystemReport {
-    /// Prints the head of the system's table.
-    pub(super) fn begin(system: &str) -> Self {
-        table::print_head(&[
-            system,
-            "per second",
-            "per CPU second",
-            "p99, ms",
-            "max, ms",
-            "errors",
-        ]);
-        Self { system: system.to_owned(), ..Self::default() }
+    pub(super) fn new(system: &'static str) -> Self {
+        Self { system, ..Self::default() }
     }
 
+    /// Adds a workload, and prints it under [`print_measurements_head`].
     pub(super) fn add_workload(&mut self, measured: Measurement) {
-        let WorkloadResult { p99_ms, max_ms, errors, .. } = measured.result;
-        let row = [measured.per_second(), measured.per_cpu_second(), p99_ms, max_ms, errors.into()];
-        table::print_row(measured.name, &row);
+        let row = [
+            measured.per_second(),
+            measured.per_cpu_second(),
+            measured.p99_ms(),
+            measured.max_ms(),
+            measured.errors(),
+        ];
+        table::print_row(&format!("{}, {}", measured.name, self.system), &row);
         self.workloads.push(measured);
     }
 
     pub(super) fn add_cost(&mut self, name: &'static str, unit: &'static str, value: f64) {
-        self.push_cost(MemberCost { name, unit, value, is_part: false });
+        self.costs.push(MemberCost { name, unit, value, is_part: false });
     }
 
     /// Adds a part of the preceding cost.
     pub(super) fn add_part(&mut self, name: &'static str, unit: &'static str, value: f64) {
-        self.push_cost(MemberCost { name, unit, value, is_part: true });
+        self.costs.push(MemberCost { name, unit, value, is_part: true });
     }
 
-    fn push_cost(&mut self, cost: MemberCost) {
-        println!("{}: {} {}", cost.name, table::number(cost.value), cost.unit);
-        self.costs.push(cost);
+    /// Prints the costs of a system that is not compared.
+    pub(super) fn print_costs(&self) {
+        table::print_head(&["cost of a member", self.system]);
+        for cost in &self.costs {
+            table::print_row(&format!("{}, {}", cost.name, cost.unit), &[cost.value]);
+        }
     }
 
     pub(super) fn add_failure(&mut self, what: &'static str, why: &str) {
         eprintln!("bench: {what} failed on {}: {why}", self.system);
         self.failed.push(what);
+    }
+
+    pub(super) fn has_failed(&self, what: &str) -> bool {
+        self.failed.contains(&what)
     }
 
     /// Fails if a result is missing.
@@ -106,37 +114,59 @@ impl SystemReport {
     }
 }
 
-/// Prints the workloads that both systems completed, and returns their ratios.
-pub(super) fn compare_workloads(rdb: &SystemReport, etcd: &SystemReport) -> Vec<Bar> {
-    table::print_head(&COMPARISON_COLUMNS);
+/// Prints the head of the table to which all systems add their workloads.
+pub(super) fn print_measurements_head() {
+    let columns = ["workload", "per second", "per CPU second", "p99, ms", "max, ms", "errors"];
+    table::print_head(&columns);
+}
+
+/// Prints the workloads that both systems completed, and returns the medians of their ratios.
+pub(super) fn compare_workloads(rdb: &SystemReport, other: &SystemReport) -> Vec<Bar> {
+    let system = other.system;
+    let columns = [
+        "workload",
+        "rdb, per second",
+        &format!("{system}, per second"),
+        "ratio",
+        "lower quartile",
+        "upper quartile",
+        "ratio by CPU time",
+        "p99 of rdb, ms",
+        &format!("p99 of {system}, ms"),
+    ];
+    table::print_head(&columns);
+
     let mut bars = Vec::new();
     let mut cpu_ratios = Vec::new();
     for ours in &rdb.workloads {
-        let theirs = etcd.workloads.iter().find(|theirs| theirs.name == ours.name);
+        let theirs = other.workloads.iter().find(|theirs| theirs.name == ours.name);
         let Some(theirs) = theirs else { continue };
-        let ratio = ours.per_second() / theirs.per_second();
+        let ratios = Vec::from_iter(ours.rates().zip(theirs.rates()).map(|(our, its)| our / its));
+        let [ratio, lower, upper] = [0.5, 0.25, 0.75].map(|share| quantile(ratios.clone(), share));
         let cpu_ratio = ours.per_cpu_second() / theirs.per_cpu_second();
-        let mut row = vec![ours.per_second(), theirs.per_second(), ratio, cpu_ratio];
-        row.extend([ours.result.p99_ms, theirs.result.p99_ms]);
-        row.extend([ours.result.errors, theirs.result.errors].map(f64::from));
+
+        let mut row = vec![ours.per_second(), theirs.per_second(), ratio, lower, upper];
+        row.extend([cpu_ratio, ours.p99_ms(), theirs.p99_ms()]);
         table::print_row(ours.name, &row);
         bars.push(Bar { label: ours.name, ratio });
         cpu_ratios.push(cpu_ratio);
     }
+
     if !bars.is_empty() {
         let mean = geometric_mean(&Vec::from_iter(bars.iter().map(|bar| bar.ratio)));
-        let mut row = vec![NO_VALUE, NO_VALUE, mean, geometric_mean(&cpu_ratios)];
-        row.resize(COMPARISON_COLUMNS.len() - 1, NO_VALUE);
+        let mut row = vec![NO_VALUE, NO_VALUE, mean, NO_VALUE, NO_VALUE];
+        row.push(geometric_mean(&cpu_ratios));
+        row.resize(columns.len() - 1, NO_VALUE);
         table::print_row(&format!("geometric mean of {}", bars.len()), &row);
     }
     bars
 }
 
 /// Prints the costs of both systems, and returns their ratios.
-pub(super) fn compare_costs(rdb: &SystemReport, etcd: &SystemReport) -> Vec<Bar> {
-    table::print_head(&["cost of a member", "rdb", "etcd", "ratio"]);
+pub(super) fn compare_costs(rdb: &SystemReport, other: &SystemReport) -> Vec<Bar> {
+    table::print_head(&["cost of a member", "rdb", other.system, "ratio"]);
     let mut bars = Vec::new();
-    for (ours, theirs) in rdb.costs.iter().zip(&etcd.costs) {
+    for (ours, theirs) in rdb.costs.iter().zip(&other.costs) {
         let ratio = if ours.is_part { NO_VALUE } else { theirs.value / ours.value };
         let label = format!("{}, {}", ours.name, ours.unit);
         table::print_row(&label, &[ours.value, theirs.value, ratio]);
@@ -151,21 +181,23 @@ pub(super) fn compare_costs(rdb: &SystemReport, etcd: &SystemReport) -> Vec<Bar>
 mod tests {
     use super::*;
 
-    fn measured(name: &'static str, work: f64) -> Measurement {
-        let result = WorkloadResult { work, seconds: 2.0, p99_ms: 1.0, max_ms: 1.0, errors: 0 };
-        Measurement { name, result, cpu: Duration::from_secs(1) }
+    fn measured(name: &'static str, work: &[f64]) -> Measurement {
+        let turn =
+            |work| WorkloadResult { work, seconds: 2.0, p99_ms: 1.0, max_ms: 1.0, errors: 0 };
+        let turns = work.iter().copied().map(turn).collect();
+        Measurement { name, turns, cpu: Duration::from_secs(1) }
     }
 
     #[test]
     fn ratios_favour_more_work_and_less_cost_and_skip_failed_workloads() {
-        let mut rdb = SystemReport::begin("rdb");
+        let mut rdb = SystemReport::new("rdb");
         rdb.add_failure("count", "timed out");
-        rdb.add_workload(measured("lock", 30.0));
+        rdb.add_workload(measured("lock", &[30.0, 60.0, 8.0]));
         rdb.add_cost("disk", "MiB", 8.0);
         rdb.add_part("log", "MiB", 1.0);
-        let mut etcd = SystemReport::begin("etcd");
-        etcd.add_workload(measured("count", 1.0));
-        etcd.add_workload(measured("lock", 10.0));
+        let mut etcd = SystemReport::new("etcd");
+        etcd.add_workload(measured("count", &[1.0]));
+        etcd.add_workload(measured("lock", &[10.0, 5.0, 4.0]));
         etcd.add_cost("disk", "MiB", 4.0);
         etcd.add_part("log", "MiB", 2.0);
 

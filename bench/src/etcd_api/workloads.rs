@@ -15,8 +15,12 @@ const PROGRAM: &str = "workloads";
 /// This workload always runs, because it fills the store.
 pub(super) const CREATE: &str = "create";
 
+/// The first of these creates the keys that the second deletes.
+pub(super) const BATCH_CREATE: &str = "batch-create";
+pub(super) const BATCH_DELETE: &str = "batch-delete";
+
 /// The order matters: `watch-replay` reads the events of the updates.
-pub(crate) const WORKLOADS: [&str; 16] = [
+pub(crate) const WORKLOADS: [&str; 20] = [
     CREATE,
     "update",
     "update-1",
@@ -30,8 +34,12 @@ pub(crate) const WORKLOADS: [&str; 16] = [
     "list-namespace",
     "list-all",
     "small-put",
+    "batch-update",
+    BATCH_CREATE,
+    BATCH_DELETE,
     "watch-fanout",
     "keepalive",
+    "keepalive-stream",
     "lock",
 ];
 

@@ -14,8 +14,8 @@ use super::probe::{Timing, retry, verify_count};
 use super::{PHASE_MAX, Phase, reboot};
 use crate::etcd_api::member::{Member, NODES, bootstrap_rdb, supervise, wait_idle};
 use crate::etcd_api::workloads::{WorkloadResult, Workloads};
-use crate::folder;
 use crate::phases::until;
+use crate::{folder, settings};
 
 /// The indexes of the members that take the probe's writes, serve backups, and fail.
 const PROBED: usize = 0;
@@ -46,7 +46,7 @@ enum Kind {
 impl System {
     pub(super) async fn start_rdb(logs: &Path) -> Result<Self, String> {
         let folder = folder::temporary()?;
-        let cluster = bootstrap_rdb(NODES, &[]).await?;
+        let cluster = bootstrap_rdb(NODES, settings::defaults()).await;
         let own_boot_id = reboot::wrapper(folder.path())?;
         let mut members = Vec::new();
         for node in &cluster.nodes {
@@ -85,6 +85,7 @@ impl System {
             // Otherwise the member would have written almost nothing since its last start.
             self.run_workload(workloads, "update", &["-duration=2s".to_owned()]).await?;
         }
+        eprintln!("bench: waiting for background work to end");
         wait_idle(&self.members).await;
 
         match phase {
