@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::filtered_map::{FILTER_BYTES_PER_KEY, FilteredMap};
 use super::key::SHARED_OVERHEAD_BYTES;
 use super::{Key, Table};
 
 /// The memory of one entry of either map, in a node that is two thirds full.
-const ENTRY_BYTES: usize = 3 * size_of::<Key>();
+const ENTRY_BYTES: usize = 3 * size_of::<Key>() + FILTER_BYTES_PER_KEY;
 
 /// The layers above one base.
 #[derive(Clone, Default)]
@@ -28,7 +29,7 @@ pub(crate) struct Layer(Vec<Option<Changes>>);
 #[derive(Clone)]
 pub(super) struct Changes {
     pub(super) table: Table,
-    pub(super) puts: OrdMap<Key, Arc<[u8]>>,
+    pub(super) puts: FilteredMap<Arc<[u8]>>,
     /// Each reaches from a deleted key up to the next key of the lower levels that remains, if any.
     /// Adjacent deletes thus share one, and a scan skips them all with one seek.
     tombstones: OrdMap<Key, Option<Key>>,
@@ -64,7 +65,7 @@ impl Layer {
         }
         self.0.get_mut(table.slot).expect("the slot exists").get_or_insert_with(|| Changes {
             table,
-            puts: OrdMap::new(),
+            puts: FilteredMap::default(),
             tombstones: OrdMap::new(),
             bytes: 0,
         })
@@ -74,17 +75,15 @@ impl Layer {
 impl Changes {
     pub(super) fn put(&mut self, key: &[u8], value: Arc<[u8]>) {
         self.bytes += put_bytes(key, &value);
-        if let Some(old) = self.puts.insert(key.into(), value) {
+        if let Some(old) = self.puts.insert(key, value) {
             self.bytes -= put_bytes(key, &old);
         }
     }
 
     /// Undoes this layer's put of `key`. Returns whether it had one.
     pub(super) fn remove_put(&mut self, key: &[u8]) -> bool {
-        // A removal copies shared nodes even if it finds nothing.
-        let Some(old) = self.puts.get(key) else { return false };
-        self.bytes -= put_bytes(key, old);
-        self.puts.remove(key);
+        let Some(old) = self.puts.remove(key) else { return false };
+        self.bytes -= put_bytes(key, &old);
         true
     }
 

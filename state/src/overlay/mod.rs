@@ -16,6 +16,7 @@
 //!   know whether the frozen layer's checkpoint has committed.
 
 mod base;
+mod filtered_map;
 pub(crate) mod key;
 mod layer;
 pub(crate) mod memtable;

@@ -48,7 +48,7 @@ impl<'t> Levels<'t> {
     /// Whether a layer or the memtable has replaced or deleted LMDB's `key`.
     pub(super) fn has_changed(self, key: &[u8]) -> bool {
         let mut layers = [self.active, self.frozen].into_iter().flatten();
-        layers.any(|changes| changes.puts.contains_key(key) || changes.tombstone_at(key).is_some())
+        layers.any(|changes| changes.puts.get(key).is_some() || changes.tombstone_at(key).is_some())
             || self.memtable.is_some_and(|memtable| memtable.is_buffered(key))
     }
 
@@ -68,7 +68,7 @@ impl<'t> Levels<'t> {
         }
 
         let bounds = (Bound::Unbounded, end.map_or(Bound::Unbounded, Bound::Excluded));
-        let put = top.puts.range::<_, [u8]>(bounds).next_back().map(pair);
+        let put = top.puts.ordered().range::<_, [u8]>(bounds).next_back().map(pair);
         // Of equal keys, the later one wins.
         Ok(below.into_iter().chain(put).max_by_key(|(key, _)| *key))
     }
@@ -84,7 +84,7 @@ impl<'t> Levels<'t> {
                 count -= 1;
             }
         }
-        for key in top.puts.keys() {
+        for key in top.puts.ordered().keys() {
             count += u64::from(top.tombstone_at(key).is_some() || lower.get(key)?.is_none());
         }
         Ok(count)
@@ -109,7 +109,7 @@ impl<'t> Levels<'t> {
             top,
             lower,
             end: end.map(Key::from),
-            puts: top.puts.range::<_, [u8]>((start, Bound::Unbounded)),
+            puts: top.puts.ordered().range::<_, [u8]>((start, Bound::Unbounded)),
             next_put: None,
             below: Some(lower.range(&(start, end))?),
             next_below: None,

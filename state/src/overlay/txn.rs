@@ -180,7 +180,7 @@ impl<'e> RwTxn<'e> {
                 on_change();
             }
 
-            let puts = changes.puts.iter().map(|(key, value)| (&key[..], &value[..]));
+            let puts = changes.puts.ordered().iter().map(|(key, value)| (&key[..], &value[..]));
             let Target::Direct(txn, memtable) = self.target(table)? else {
                 unreachable!("a layer is written only to LMDB")
             };

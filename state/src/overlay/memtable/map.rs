@@ -2,14 +2,14 @@
 
 use std::ops::Bound;
 
-use imbl::OrdMap;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
 use crate::overlay::Key;
+use crate::overlay::filtered_map::{FILTER_BYTES_PER_KEY, FilteredMap};
 
 /// The memory of one entry, in a node that is only half full.
-const ENTRY_BYTES: usize = 2 * size_of::<(Key, u64)>();
+const ENTRY_BYTES: usize = 2 * size_of::<(Key, u64)>() + FILTER_BYTES_PER_KEY;
 
 /// The entries of a [`Map`] in key order.
 pub(super) type Entries<'m> = RangedIter<'m, Key, u64, DefaultSharedPtr>;
@@ -18,7 +18,7 @@ pub(super) type Entries<'m> = RangedIter<'m, Key, u64, DefaultSharedPtr>;
 /// time, and later changes do not affect it.
 #[derive(Clone, Default)]
 pub(super) struct Map {
-    numbers: OrdMap<Key, u64>,
+    numbers: FilteredMap<u64>,
     bytes: usize,
 }
 
@@ -28,28 +28,26 @@ impl Map {
     }
 
     pub(super) fn range(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> Entries<'_> {
-        self.numbers.range::<_, [u8]>(bounds)
+        self.numbers.ordered().range::<_, [u8]>(bounds)
     }
 
     pub(super) fn insert(&mut self, row_key: &[u8], number: u64) {
-        if self.numbers.insert(row_key.into(), number).is_none() {
+        if self.numbers.insert(row_key, number).is_none() {
             self.bytes += entry_bytes(row_key);
         }
     }
 
     /// Returns whether the key was there.
     pub(super) fn remove(&mut self, row_key: &[u8]) -> bool {
-        // A removal copies shared nodes even if it finds nothing.
-        let exists = self.numbers.contains_key(row_key);
+        let exists = self.numbers.remove(row_key).is_some();
         if exists {
-            self.numbers.remove(row_key);
             self.bytes -= entry_bytes(row_key);
         }
         exists
     }
 
     pub(super) fn len(&self) -> usize {
-        self.numbers.len()
+        self.numbers.ordered().len()
     }
 
     /// The memory that the entries take, at most.
