@@ -11,12 +11,12 @@
 //!   command's outcome depends on the index.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use api::row::KeyRange;
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
 
 use crate::format::key::Partition;
@@ -32,6 +32,9 @@ const ENTRY_BYTES: usize = 160;
 
 /// A revision, and the number of an operation in it.
 type Position = (u64, u16);
+
+/// The keys of one kind of event, oldest first.
+type Journal = Vector<(Position, Bytes)>;
 
 /// The index of a group. Clones share it, so it may be ahead of a view.
 ///
@@ -60,8 +63,8 @@ pub(crate) enum KeyEvent {
 pub(crate) struct PartitionIndex {
     /// The spans by their exclusive ends.
     spans: OrdMap<Bytes, Span>,
-    created: OrdSet<(Position, Bytes)>,
-    deleted: OrdSet<(Position, Bytes)>,
+    created: Journal,
+    deleted: Journal,
     /// The journal is complete for all later revisions.
     complete_after: u64,
 }
@@ -104,7 +107,7 @@ impl KeyIndex {
     ) {
         let shared = &mut *self.0.lock();
         let Some(index) = shared.partitions.get_mut(&partition) else { return };
-        index.journal(event).insert((position, Bytes::copy_from_slice(key)));
+        index.journal(event).push_back((position, Bytes::copy_from_slice(key)));
         shared.journal_order.push_back((partition, event));
         shared.journal_bytes += ENTRY_BYTES + key.len();
 
@@ -176,7 +179,7 @@ impl Shared {
         while self.journal_bytes > bytes_max
             && let Some((partition, event)) = self.journal_order.pop_front()
             && let Some(index) = self.partitions.get_mut(&partition)
-            && let Some(((revision, _), key)) = index.journal(event).remove_min()
+            && let Some(((revision, _), key)) = index.journal(event).pop_front()
         {
             index.complete_after = revision;
             self.journal_bytes -= ENTRY_BYTES + key.len();
@@ -198,7 +201,7 @@ impl PartitionIndex {
         8 * (self.created.len() + self.deleted.len())
     }
 
-    /// The keys that were deleted from `since` on, in the order of their deletion.
+    /// The keys that were deleted from `since` on.
     pub(crate) fn deleted_since(&self, since: Position) -> impl Iterator<Item = &[u8]> {
         keys_since(&self.deleted, since)
     }
@@ -211,7 +214,7 @@ impl PartitionIndex {
         self.spans.range::<_, [u8]>((Excluded(key), Unbounded))
     }
 
-    fn journal(&mut self, event: KeyEvent) -> &mut OrdSet<(Position, Bytes)> {
+    fn journal(&mut self, event: KeyEvent) -> &mut Journal {
         match event {
             KeyEvent::Created => &mut self.created,
             KeyEvent::Deleted => &mut self.deleted,
@@ -225,9 +228,9 @@ impl Span {
     }
 }
 
-fn keys_since(journal: &OrdSet<(Position, Bytes)>, since: Position) -> impl Iterator<Item = &[u8]> {
-    let bounds = (Included((since, Bytes::new())), Unbounded);
-    journal.range::<_, (Position, Bytes)>(bounds).map(|(_, key)| &key[..])
+fn keys_since(journal: &Journal, since: Position) -> impl Iterator<Item = &[u8]> {
+    let recent = journal.iter().rev().take_while(move |(position, _)| *position >= since);
+    recent.map(|(_, key)| &key[..])
 }
 
 #[cfg(test)]
