@@ -1,7 +1,5 @@
 //! Validates a transaction by itself, without looking at any row.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::{Operand, Push, RangeRead, Txn, TxnOp};
@@ -53,11 +51,11 @@ pub enum InvalidTxn {
     PushKey,
 }
 
-/// What a list of operations may change.
+/// What a list of operations may change. Each change has the number of its operation in the list.
 #[derive(Default)]
 struct Changes<'t> {
-    writes: BTreeSet<&'t Bytes>,
-    deletes: Vec<&'t KeyRange>,
+    writes: Vec<(&'t Bytes, usize)>,
+    deletes: Vec<(&'t KeyRange, usize)>,
 }
 
 impl Txn {
@@ -113,56 +111,57 @@ impl Txn {
             return Err(InvalidTxn::TooDeep);
         }
         let mut either = branch_changes(&self.then, depth)?;
-        either.extend(branch_changes(&self.otherwise, depth)?);
+        either.extend(branch_changes(&self.otherwise, depth)?, 0);
         Ok(either)
     }
 }
 
 fn branch_changes(ops: &[TxnOp], depth: usize) -> Result<Changes<'_>, InvalidTxn> {
-    let mut parts = Vec::new();
-    for op in ops {
-        let next = match op {
-            TxnOp::Read(_) | TxnOp::Select(_) => continue,
-            TxnOp::Write { operation, .. } => {
-                Changes { writes: BTreeSet::from([operation.key()]), deletes: Vec::new() }
-            }
-            TxnOp::Push(push) => Changes { writes: [&push.key].into(), deletes: Vec::new() },
-            TxnOp::Delete { range, .. } => Changes { deletes: vec![range], ..Changes::default() },
-            TxnOp::Txn(nested) => nested.changes(depth + 1)?,
-        };
-        parts.push(next);
-    }
-    if parts.len() > 1
-        && let Some(key) = conflict(parts.iter()).or_else(|| conflict(parts.iter().rev()))
-    {
-        return Err(InvalidTxn::DuplicateKey(key.clone()));
-    }
-    let mut all = parts.pop().unwrap_or_default();
-    parts.into_iter().for_each(|part| all.extend(part));
-    Ok(all)
-}
-
-/// Returns a key that one part writes, and that a later one writes or deletes.
-fn conflict<'p>(parts: impl Iterator<Item = &'p Changes<'p>>) -> Option<&'p Bytes> {
-    let mut written = BTreeSet::<&Bytes>::new();
-    for part in parts {
-        let deleted = part.deletes.iter().find_map(|range| {
-            let first = written.range::<Bytes, _>(&range.start..).next();
-            first.copied().filter(|key| range.contains(key))
-        });
-        let found =
-            deleted.or_else(|| part.writes.iter().copied().find(|key| !written.insert(key)));
-        if found.is_some() {
-            return found;
+    let mut changes = Changes::default();
+    for (number, op) in ops.iter().enumerate() {
+        match op {
+            TxnOp::Read(_) | TxnOp::Select(_) => {}
+            TxnOp::Write { operation, .. } => changes.writes.push((operation.key(), number)),
+            TxnOp::Push(push) => changes.writes.push((&push.key, number)),
+            TxnOp::Delete { range, .. } => changes.deletes.push((range, number)),
+            TxnOp::Txn(nested) => changes.extend(nested.changes(depth + 1)?, number),
         }
     }
-    None
+
+    changes.writes.sort_unstable();
+    match changes.conflict() {
+        Some(key) => Err(InvalidTxn::DuplicateKey(key.clone())),
+        None => Ok(changes),
+    }
 }
 
-impl Changes<'_> {
-    fn extend(&mut self, other: Self) {
-        self.writes.extend(other.writes);
-        self.deletes.extend(other.deletes);
+impl<'t> Changes<'t> {
+    /// Adds the changes of a nested list, which is the operation `number` of this one.
+    fn extend(&mut self, nested: Self, number: usize) {
+        self.writes.extend(nested.writes.into_iter().map(|(key, _)| (key, number)));
+        self.deletes.extend(nested.deletes.into_iter().map(|(range, _)| (range, number)));
+    }
+
+    /// Returns a key that one operation writes, and another writes or deletes. The writes must be
+    /// sorted.
+    fn conflict(&self) -> Option<&'t Bytes> {
+        // The places where one operation's run of keys follows another's.
+        let neighbours = self.writes.iter().zip(self.writes.iter().skip(1));
+        let turns = neighbours.filter(|(last, next)| last.1 != next.1);
+        let turns = Vec::from_iter(turns.map(|(last, next)| (last.0, next.0)));
+        if let Some((key, _)) = turns.iter().find(|(last, next)| last == next) {
+            return Some(key);
+        }
+
+        self.deletes.iter().find_map(|(range, deleter)| {
+            let before = self.writes.partition_point(|(key, _)| **key < range.start);
+            let &(first, writer) = self.writes.get(before)?;
+
+            // A nested transaction may write in one branch what it deletes in the other.
+            let after_own = || turns.get(turns.partition_point(|(last, _)| *last < first));
+            let foreign = if writer == *deleter { after_own()?.1 } else { first };
+            range.contains(foreign).then_some(foreign)
+        })
     }
 }
 
@@ -243,6 +242,36 @@ mod tests {
             txn(vec![either(), either()], vec![]),
         ] {
             assert_eq!(invalid.check(), Err(InvalidTxn::DuplicateKey("a".into())));
+        }
+    }
+
+    #[test]
+    fn a_branch_is_valid_exactly_if_each_pair_of_its_operations_is() {
+        let nested = |then, otherwise| TxnOp::Txn(txn(then, otherwise));
+        // Each operation, with the keys that it may write and those that it may delete.
+        let ops = [
+            (put("a"), "a", ""),
+            (put("b"), "b", ""),
+            (put("c"), "c", ""),
+            (delete("a"), "", "a"),
+            (delete("c"), "", "c"),
+            (delete(""), "", "abc"),
+            (nested(vec![put("a")], vec![put("a")]), "a", ""),
+            (nested(vec![put("b")], vec![delete("b")]), "b", "b"),
+            (nested(vec![put("a"), put("b")], vec![delete("")]), "ab", "abc"),
+            (nested(vec![delete("")], vec![put("c"), put("a")]), "ac", "abc"),
+        ];
+
+        for number in 0..1_000 {
+            let chosen = [number / 100, number / 10 % 10, number % 10].map(|index| &ops[index]);
+            let pairs = [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)];
+            let conflicts = pairs.into_iter().any(|(one, other)| {
+                let (_, written, deleted) = chosen[other];
+                chosen[one].1.chars().any(|key| written.contains(key) || deleted.contains(key))
+            });
+
+            let branch = txn(Vec::from_iter(chosen.map(|(op, ..)| op.clone())), vec![]);
+            assert_eq!(branch.check().is_err(), conflicts, "{branch:?}");
         }
     }
 
