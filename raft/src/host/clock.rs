@@ -3,6 +3,7 @@
 //! Both are traits, so that the simulation can replace them. [`ClusterClock`] bounds this node's
 //! clock by those of its peers.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -92,25 +93,30 @@ impl ClusterClock {
     pub fn stamp_ms(&self, me: NodeId, voters: &Voters) -> u64 {
         let own = self.own.wall_ms();
         let reports = self.reports.lock();
-        let now_ms = |(at, wall_ms): &(Instant, u64)| {
-            let since = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
-            wall_ms.saturating_add(since).cast_signed().wrapping_sub(own.cast_signed())
+        let now = Instant::now();
+
+        let time_of = |id| {
+            let (at, wall_ms) = if id == me { (now, own) } else { *reports.get(&id)? };
+            let since_ms = u64::try_from((now - at).as_millis()).unwrap_or(u64::MAX);
+            Some(wall_ms.saturating_add(since_ms))
         };
-        let offsets = reports.iter().map(|(id, report)| (*id, now_ms(report))).chain([(me, 0)]);
-        bounded(own, &offsets.collect(), voters)
+        bounded(own, time_of, voters)
     }
 }
 
 /// Clamps `own_ms` between the time that a majority of the voters' clocks have reached and
-/// [`CLOCK_LEAD_MAX`] after it. `offsets_ms` holds the offsets of the known clocks.
+/// [`CLOCK_LEAD_MAX`] after it. `time_of` returns the time on a clock that is known.
 ///
 /// Voters with unknown clocks count as behind, because just after startup most of the known clocks
 /// may be wrong ones.
-fn bounded(own_ms: u64, offsets_ms: &BTreeMap<NodeId, i64>, voters: &Voters) -> u64 {
-    let is_reached = |ms: &&i64| majority::agrees(voters, |id| offsets_ms.get(&id) >= Some(ms));
-    let reached = offsets_ms.values().filter(is_reached).max();
-    let Some(ahead_ms) = reached else { return own_ms };
-    let reached_ms = own_ms.saturating_add_signed(*ahead_ms);
+fn bounded(own_ms: u64, time_of: impl Fn(NodeId) -> Option<u64>, voters: &Voters) -> u64 {
+    let reached = voters.iter().map(|set| {
+        let mut latest_first = Vec::from_iter(set.iter().map(|id| Reverse(time_of(*id))));
+        latest_first.sort_unstable();
+        latest_first.get(majority::size(set.len()) - 1)?.0
+    });
+
+    let Some(reached_ms) = reached.min().flatten() else { return own_ms };
     let lead_max = u64::try_from(CLOCK_LEAD_MAX.as_millis()).unwrap_or(u64::MAX);
     own_ms.clamp(reached_ms, reached_ms.saturating_add(lead_max))
 }
@@ -199,6 +205,8 @@ mod tests {
     /// nodes vote.
     fn stamp(own_ms: u64, others_ms: &[i64], voters: u64) -> u64 {
         let offsets = (0..).map(NodeId).zip([0].iter().chain(others_ms).copied());
-        bounded(own_ms, &offsets.collect(), &[(0..voters).map(NodeId).collect()])
+        let offsets = BTreeMap::from_iter(offsets);
+        let time_of = |id| Some(own_ms.saturating_add_signed(*offsets.get(&id)?));
+        bounded(own_ms, time_of, &[(0..voters).map(NodeId).collect()])
     }
 }
