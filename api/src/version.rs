@@ -25,6 +25,9 @@ pub const MINIMUM: u32 = 6;
 /// From this version on, a drop raises the versions of all shards above those of its collection.
 pub const VERSION_FLOOR: u32 = 7;
 
+/// From this version on, most puts write no undo row.
+pub const CHAINED_CHANGES: u32 = 7;
+
 /// The highest version of this release. Use [`latest`], which tests can raise.
 pub const LATEST: u32 = 7;
 

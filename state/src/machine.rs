@@ -105,6 +105,7 @@ impl Machine {
             self.dedup.stop_evicting(&tables, txn, index)?;
         }
         rows.is_metered = payload.is_metered();
+        rows.chains_changes = payload.chains_changes();
 
         let mut results = Vec::new();
         match content {

@@ -102,12 +102,12 @@ const KIND_SKIP_TIME: u8 = 9;
 const KIND_RAISE_FLOOR: u8 = 10;
 
 impl Payload {
-    /// Encodes `content` with the leader's timestamp.
+    /// Encodes `content` with the leader's timestamp, in a format that every node reads.
     pub fn encode(time_ms: u64, content: &Content) -> Self {
         Self::encode_as(PayloadFormat::KeepingIds, time_ms, content)
     }
 
-    /// Like [`Self::encode`], in a chosen format. Tests of the replay use the older ones.
+    /// Like [`Self::encode`], in a chosen format.
     pub fn encode_as(format: PayloadFormat, time_ms: u64, content: &Content) -> Self {
         let mut buf = BytesMut::with_capacity(content.size_hint());
         buf.put_u8(format as u8);
@@ -294,10 +294,10 @@ mod tests {
 
     #[test]
     fn unknown_versions_and_kinds_are_rejected() {
-        let version = Payload(Bytes::from_static(b"\x04\x01\0\0\0\0\0\0\0\0"));
+        let version = Payload(Bytes::from_static(b"\x05\x01\0\0\0\0\0\0\0\0"));
         let kind = Payload(Bytes::from_static(b"\x01\x63\0\0\0\0\0\0\0\0"));
         let unknown = |field, tag| Err(Malformed::UnknownTag { field, tag });
-        assert_eq!(version.decode(), unknown("payload version", 4));
+        assert_eq!(version.decode(), unknown("payload version", 5));
         assert_eq!(kind.decode(), unknown("payload kind", 99));
     }
 

@@ -5,8 +5,8 @@
 //! which rules were in force. Code that serves requests never needs to.
 
 use super::topology::Topology;
-use crate::auth;
 use crate::limits::NODES_MAX;
+use crate::{auth, version};
 
 /// [`NODES_MAX`] without [`Feature::LargeClusters`].
 const SMALL_CLUSTER_NODES_MAX: usize = 9;
@@ -72,13 +72,20 @@ pub enum PayloadFormat {
     Unmetered = 1,
     /// Written at cluster version 5.
     Metered = 2,
-    /// The format that this build writes.
+    /// Written at cluster version 6.
     KeepingIds = 3,
+    /// Written from cluster version 7 on.
+    Chaining = 4,
 }
 
 impl PayloadFormat {
     /// All formats, oldest first.
-    pub const ALL: [Self; 3] = [Self::Unmetered, Self::Metered, Self::KeepingIds];
+    pub const ALL: [Self; 4] = [Self::Unmetered, Self::Metered, Self::KeepingIds, Self::Chaining];
+
+    /// Returns the format that a leader writes at this cluster version.
+    pub fn at(cluster_version: u32) -> Self {
+        if cluster_version >= version::CHAINED_CHANGES { Self::Chaining } else { Self::KeepingIds }
+    }
 }
 
 impl crate::Payload {
@@ -90,5 +97,10 @@ impl crate::Payload {
     /// Whether the group evicts no request ids from this entry on.
     pub fn keeps_ids(&self) -> bool {
         self.0.first() >= Some(&(PayloadFormat::KeepingIds as u8))
+    }
+
+    /// Whether a put may keep the row that it replaces in the change log, without an undo row.
+    pub fn chains_changes(&self) -> bool {
+        self.0.first() >= Some(&(PayloadFormat::Chaining as u8))
     }
 }

@@ -37,6 +37,7 @@ use parking_lot::Mutex;
 use tokio::sync::{RwLock, Semaphore, SetOnce, watch};
 use tokio::time::Instant;
 
+use api::replay::PayloadFormat;
 use api::{Content, GroupId, NodeId, Payload, Unavailable};
 use fitness::Cause;
 use runtime::meter::{Counter, DurationHistogram};
@@ -469,7 +470,8 @@ impl Shared {
 
     /// Stamps and encodes an entry that this node proposes.
     pub(crate) fn payload(&self, content: &Content) -> Payload {
-        Payload::encode(self.stamp_ms(content.earliest_ms()), content)
+        let format = PayloadFormat::at(self.cluster.topology().cluster_version);
+        Payload::encode_as(format, self.stamp_ms(content.earliest_ms()), content)
     }
 
     /// The wall time that this node's clock and those of a majority support.

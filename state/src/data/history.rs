@@ -4,12 +4,15 @@
 //! results, and does not move with a shard. It consists of three kinds of system rows:
 //!
 //! * [`Metadata`], one row. A shard records a collection's history if and only if it exists.
-//! * The change log: `version:8 | operation:2 | user key` -> [`ChangeRecord`].
+//! * The [change log](crate::format::change), in the order of versions.
 //! * The undo log: `escaped user key | version:8` -> `operation:2 | the row that was replaced`.
 //!
-//! The value that a change wrote is in the key's next undo row, or else in its live row. [`past`]
-//! reads old revisions from this, and [`changes`] reads events. The change log also has a copy of
-//! each short value, so that a watch reads it in order instead of looking it up.
+//! Every change keeps the row that it replaced. A *chained* change has it in its own row, which is
+//! only appended. A *keyed* one has an undo row, which costs more, but can be found by key.
+//! [`chained_row`] chooses.
+//!
+//! [`past`] reads old revisions from this, and [`changes`] reads events. The change log also has a
+//! copy of each short value, so that a watch reads it in order instead of looking it up.
 //!
 //! # Invariants
 //!
@@ -21,26 +24,31 @@ mod changed_keys;
 pub(crate) mod changes;
 pub(crate) mod past;
 
+use api::watch::EventKind;
 use api::{Outcome, RowKind, Verdict};
 use disk::Fault;
 use failpoints::InjectedBug;
 
 use super::batch::StepBudget;
 use super::mutation::Mutation;
+use super::slot::Slot;
+use crate::format::change::{COPIED_BYTES_MAX, Change, keyed_key};
+use crate::format::key;
 use crate::format::row::Row;
-use crate::format::system_rows::{ChangeRecord, Metadata};
+use crate::format::system_rows::Metadata;
 use crate::rows::partition::{Keyed, PartitionReader, numbered};
 
 /// An escaped key consists of groups of this many bytes, each followed by a length byte.
 const GROUP_BYTES: u8 = 8;
 
-/// A decoded key of the change log.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ChangeKey<'t> {
-    pub(crate) version: u64,
-    pub(crate) operation: u16,
-    pub(crate) key: &'t [u8],
-}
+/// The longest encoded row that a chained change holds. With its copy of the new value, the change
+/// then still shares a page. A watch also finds each value that has no copy in one search.
+pub(crate) const CHAINED_BYTES_MAX: usize = 512;
+
+/// Of this many writes of a key, one is keyed. That bounds the chain that a past read follows.
+const KEYED_INTERVAL: u64 = 16;
+
+const _: () = assert!(CHAINED_BYTES_MAX <= COPIED_BYTES_MAX);
 
 /// A decoded undo row.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +59,15 @@ pub(crate) struct Undo<'t> {
     pub(crate) previous: Option<Row<'t>>,
 }
 
-pub(super) fn change_key(version: u64, operation: u16, key: &[u8]) -> Vec<u8> {
-    [&version.to_be_bytes()[..], &operation.to_be_bytes(), key].concat()
+/// Returns the replaced row if a change of this slot is chained, provided that its entry allows
+/// that. These rules are part of the log's format.
+pub(super) fn chained_row(slot: &Slot, kind: EventKind) -> Option<&[u8]> {
+    // A hashed collection has no count of writes, and no past reads either.
+    let writes = slot.attributes().lineage.map(|lineage| lineage.writes);
+    let is_due = writes.is_some_and(|writes| writes.is_multiple_of(KEYED_INTERVAL));
+
+    // A past read of a range finds a deleted key only by its undo row.
+    slot.encoded.as_deref().filter(|_| kind == EventKind::Put && !is_due)
 }
 
 pub(super) fn undo_key(key: &[u8], version: u64) -> Vec<u8> {
@@ -94,12 +109,6 @@ fn split_undo_key(undo_key: &[u8]) -> Option<(Vec<u8>, u64)> {
 }
 
 impl<'t> PartitionReader<'t> {
-    pub(crate) fn split_change_key(self, key: &'t [u8]) -> Result<ChangeKey<'t>, Fault> {
-        let (version, rest) = self.split_number(key)?;
-        let (operation, key) = rest.split_first_chunk().ok_or_else(|| self.corrupt("short key"))?;
-        Ok(ChangeKey { version, operation: u16::from_be_bytes(*operation), key })
-    }
-
     /// The undo rows of `key` from `version` on, oldest first.
     pub(crate) fn undo_rows<'k>(
         self,
@@ -112,22 +121,37 @@ impl<'t> PartitionReader<'t> {
         Ok(rows.map(move |found| self.open_undo(key, found?)))
     }
 
-    fn open_undo(self, key: &[u8], (undo_key, row): Keyed<'t>) -> Result<Undo<'t>, Fault> {
+    fn open_undo(self, key: &[u8], (undo_key, row): (&[u8], Row<'t>)) -> Result<Undo<'t>, Fault> {
         let parts = undo_key.last_chunk().zip(row.value.split_first_chunk());
         let (version, (operation, stored)) = parts.ok_or_else(|| self.corrupt("short undo row"))?;
-        let collection = self.partition.collection;
-        let previous = (!stored.is_empty()).then(|| Row::open(collection, key, stored));
         Ok(Undo {
             point: (u64::from_be_bytes(*version), u16::from_be_bytes(*operation)),
-            previous: previous.transpose().map_err(|what| self.corrupt(what))?,
+            previous: self.open_replaced(key, stored)?,
         })
+    }
+
+    /// Decodes the row that a change replaced, which is empty for a creation.
+    fn open_replaced(self, key: &[u8], stored: &'t [u8]) -> Result<Option<Row<'t>>, Fault> {
+        let row = (!stored.is_empty()).then(|| Row::open(self.partition.collection, key, stored));
+        row.transpose().map_err(|what| self.corrupt(what))
+    }
+
+    /// The row that a change replaced.
+    fn replaced_by(self, change: &Change<'t>) -> Result<Option<Row<'t>>, Fault> {
+        if let Some(stored) = change.replaced {
+            return self.open_replaced(change.key, stored);
+        }
+        let undo_key = undo_key(change.key, change.version);
+        let undo = self.get(RowKind::Undo, &undo_key)?;
+        let undo = undo.ok_or_else(|| self.corrupt("HISTORY-1: a change has no undo row"))?;
+        Ok(self.open_undo(change.key, (&undo_key, undo))?.previous)
     }
 
     /// The key of the change log row that an undo row belongs to.
     pub(crate) fn change_of_undo(self, undo: Keyed<'t>) -> Result<Vec<u8>, Fault> {
         let (key, _) = split_undo_key(undo.0).ok_or_else(|| self.corrupt("bad undo key"))?;
         let (version, operation) = self.open_undo(&key, undo)?.point;
-        Ok(change_key(version, operation, &key))
+        Ok(keyed_key(version, operation, &key))
     }
 
     /// The first user key at or after `start` that has an undo row.
@@ -209,29 +233,37 @@ impl Mutation<'_, '_> {
         budget: &mut StepBudget,
     ) -> Result<(), Fault> {
         let reader = self.reader();
-        let mut doomed = Vec::new();
+        let mut change_keys = Vec::new();
+        let mut undo_keys = Vec::new();
         let mut trimmed = self.metadata.map_or(u64::MAX, |metadata| metadata.trimmed);
         let through = if self.is_ordered() { through.min(self.revision() - 1) } else { through };
 
         for found in reader.range(RowKind::Change, b"", None)? {
             let (change_key, row) = found?;
-            let ChangeKey { version, key, .. } = reader.split_change_key(change_key)?;
-            let is_old =
-                version <= through && reader.decode::<ChangeRecord>(&row)?.time_ms < before_ms;
-            if budget.rows() == 0 || !(version <= trimmed || is_old) {
+            let change = reader.open_change((change_key, row))?;
+            let is_old = change.version <= through && change.time_ms < before_ms;
+            if budget.rows() == 0 || !(change.version <= trimmed || is_old) {
                 break;
             }
 
-            trimmed = trimmed.max(version);
-            let undo_key = undo_key(key, version);
-            let undo = reader.get(RowKind::Undo, &undo_key)?;
-            budget.spend(undo.map_or(0, |undo| undo.value.len() as u64));
-            doomed.push((change_key.to_vec(), undo_key));
+            trimmed = trimmed.max(change.version);
+            change_keys.push(self.system_key(RowKind::Change, change_key));
+
+            let undo_key = change.replaced.is_none().then(|| undo_key(change.key, change.version));
+            let undo = undo_key.as_ref().map(|key| reader.get(RowKind::Undo, key)).transpose()?;
+            let kept = change.replaced.or(undo.flatten().map(|undo| undo.value));
+            budget.spend(kept.map_or(0, |kept| kept.len() as u64));
+            undo_keys.push(undo_key);
         }
 
-        for (change_key, undo_key) in doomed {
-            self.set_system(RowKind::Change, &change_key, None)?;
-            self.set_system(RowKind::Undo, &undo_key, None)?;
+        let are_removed = self.remove_adjacent(&change_keys)?;
+        for (change_key, undo_key) in change_keys.iter().zip(undo_keys) {
+            if !are_removed {
+                self.set_system(RowKind::Change, key::without_prefix(change_key), None)?;
+            }
+            if let Some(undo_key) = undo_key {
+                self.set_system(RowKind::Undo, &undo_key, None)?;
+            }
         }
         self.metadata.iter_mut().for_each(|metadata| metadata.trimmed = trimmed);
         self.finish().map(drop)

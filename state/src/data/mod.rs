@@ -14,6 +14,7 @@
 //!
 //! * `decision`: the effect of an operation on a row, as a pure function.
 //! * `batch`: executes the commands of an entry.
+//! * `slot`: looks up the row that a change replaces.
 //! * `mutation`: changes user rows, and derives their system rows. `write`, `txn`, `lease`,
 //!   `expiry` and `history` build on it.
 //! * [`cost`]: estimates the disk space that a command takes.
@@ -50,6 +51,7 @@ pub mod moves;
 mod mutation;
 mod query;
 pub(crate) mod shard_time;
+mod slot;
 pub(crate) mod sweep;
 pub(crate) mod txn;
 pub mod verify;

@@ -11,25 +11,27 @@
 //! # Invariants
 //!
 //! * HISTORY-1: while a partition has a metadata row, every change of a user row writes a change
-//!   log row and an undo row with it. A bulk load precedes the history, and writes none.
+//!   log row, and keeps the replaced row in that or in an undo row. A bulk load precedes the
+//!   history, and writes none.
 //! * TTL-1: a row has an entry in the expiry index if and only if it has a TTL.
 //! * LEASE-1: a row that names a lease is listed under that lease, which exists.
 
 use api::RowKind;
-use api::encode::Encode;
 use api::row::{self, Attributes, LeaseId, Lineage};
 use api::watch::{Cause, EventKind};
 use bytes::Bytes;
 use disk::Fault;
 
+use super::slot::Slot;
 use super::{SLICE_ROWS, history};
-use crate::format::key::{self, PREFIX_BYTES, Partition};
+use crate::format::change::{self, Link};
+use crate::format::key::{self, Partition};
 use crate::format::row::Row;
-use crate::format::system_rows::{ChangeRecord, Metadata};
+use crate::format::system_rows::Metadata;
 use crate::overlay::RwTxn;
 use crate::rows::key_index::KeyEvent;
 use crate::rows::partition::{PartitionReader, numbered};
-use crate::rows::table::{Old, RowKey, RowTable};
+use crate::rows::table::{RowKey, RowTable};
 
 /// One atomic step in one partition. It must end with [`Mutation::finish`].
 pub(crate) struct Mutation<'a, 't> {
@@ -47,12 +49,6 @@ pub(crate) struct Mutation<'a, 't> {
     /// The expiry entries of the rows that this step has deleted as expired. They are usually
     /// adjacent, so [`Self::finish`] removes them together.
     expired: Vec<RowKey>,
-}
-
-/// A user row that was looked up, and may now be changed.
-pub(super) struct Slot {
-    row_key: Vec<u8>,
-    old: Option<Old>,
 }
 
 /// The new content of a user row.
@@ -76,26 +72,6 @@ impl Edit {
             Self::Put(_) => EventKind::Put,
             Self::Delete(cause) => EventKind::Delete(*cause),
         }
-    }
-}
-
-impl Slot {
-    pub(super) fn key(&self) -> &[u8] {
-        self.row_key.get(PREFIX_BYTES..).unwrap_or_default()
-    }
-
-    /// The version of the row that is there, or 0.
-    pub(super) fn version(&self) -> u64 {
-        self.old.as_ref().map_or(0, |old| old.version)
-    }
-
-    /// The length of the key and value of the row that is there, or 0.
-    pub(super) fn bytes(&self) -> u64 {
-        self.old.as_ref().map_or(0, |old| old.counted_bytes)
-    }
-
-    pub(super) fn attributes(&self) -> Attributes {
-        self.old.as_ref().map(|old| old.attributes).unwrap_or_default()
     }
 }
 
@@ -126,38 +102,24 @@ impl<'a, 't> Mutation<'a, 't> {
         key: &[u8],
         inspect: impl FnOnce(Option<&Row<'_>>) -> T,
     ) -> Result<(Slot, T), Fault> {
-        let Partition { shard, collection } = self.partition;
-        let row_key = key::row(shard, collection, key);
-        let (old, inspected) = self.rows.find(self.txn, &row_key, inspect)?;
-        Ok((Slot { row_key, old }, inspected))
+        let reader = self.reader();
+        let lookup = reader.look_up(key)?;
+        let inspected = inspect(lookup.row().as_ref());
+        Ok((reader.slot(lookup)?, inspected))
     }
 
-    /// Changes the row under `key`. A delete of a missing row does nothing.
-    pub(super) fn edit_key(
+    /// Deletes the row under `key`, if there is one, and returns whether there was.
+    pub(super) fn delete_key(
         &mut self,
         key: &[u8],
-        edit: &Edit,
+        cause: Cause,
         operation: u16,
-    ) -> Result<(), Fault> {
+    ) -> Result<bool, Fault> {
         let (slot, ()) = self.find(key, |_| ())?;
-        if slot.old.is_some() || matches!(edit, Edit::Put(_)) {
-            self.edit(&slot, edit, operation)?;
+        if slot.old.is_some() {
+            self.edit(&slot, &Edit::Delete(cause), operation)?;
         }
-        Ok(())
-    }
-
-    /// Writes a key that was found missing in this step. Another lookup would verify the
-    /// neighbouring rows again.
-    pub(super) fn create_key(
-        &mut self,
-        key: &[u8],
-        put: &Edit,
-        operation: u16,
-    ) -> Result<(), Fault> {
-        let Partition { shard, collection } = self.partition;
-        let row_key = key::row(shard, collection, key);
-        debug_assert!(!matches!(self.rows.stored(self.txn, &row_key), Ok(Some(_))));
-        self.edit(&Slot { row_key, old: None }, put, operation).map(drop)
+        Ok(slot.old.is_some())
     }
 
     /// Deletes many rows without holding all their keys. `next_slice` returns the first
@@ -171,11 +133,9 @@ impl<'a, 't> Mutation<'a, 't> {
         loop {
             let keys = next_slice(self.reader())?;
             for key in &keys {
-                let (slot, ()) = self.find(key, |_| ())?;
-                if slot.old.is_none() {
+                if !self.delete_key(key, cause, operation)? {
                     return Err(self.reader().corrupt("a listed row is missing"));
                 }
-                self.edit(&slot, &Edit::Delete(cause), operation)?;
             }
             if keys.len() < SLICE_ROWS {
                 return Ok(());
@@ -208,10 +168,9 @@ impl<'a, 't> Mutation<'a, 't> {
             Edit::Delete(_) => None,
         };
 
-        // History comes first, because the undo row copies the row that `set` replaces.
+        // History comes first, because an undo row copies the row that `set` replaces.
         if self.metadata.is_some() {
-            let change = ChangeRecord::new(self.now_ms, edit.kind(), new);
-            self.record(slot, &change, (version, operation))?;
+            self.record(slot, edit.kind(), new, (version, operation))?;
         }
         self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
 
@@ -266,7 +225,7 @@ impl<'a, 't> Mutation<'a, 't> {
         let id = collection.with_kind(kind);
         let version = self.sequence()?;
         let row_key = key::row(shard, id, key);
-        let (old, ()) = self.rows.find(self.txn, &row_key, |_| ())?;
+        let old = self.rows.find(self.txn, &row_key)?;
         let new = value.map(|value| Row::new(id, key, version, value));
         if old.is_none() && new.is_none() {
             return Err(self.reader().corrupt(&format!("a row of kind {kind:?} is missing")));
@@ -286,24 +245,39 @@ impl<'a, 't> Mutation<'a, 't> {
 
     /// Removes the entry of a row that `edit` has changed from the expiry index.
     fn remove_expiry(&mut self, key: &[u8], edit: &Edit) -> Result<(), Fault> {
-        // While the shard is copied, each row must pass the recorder.
+        // The recorder numbers the rows in the order in which they change.
         if !matches!(edit, Edit::Delete(Cause::Ttl)) || self.rows.recorder.is_some() {
             return self.set_system(RowKind::Expiry, key, None);
         }
-        let Partition { shard, collection } = self.partition;
-        let id = collection.with_kind(RowKind::Expiry);
-        self.expired.push(key::row(shard, id, key)[..].into());
+        self.expired.push(self.system_key(RowKind::Expiry, key));
         Ok(())
+    }
+
+    /// Deletes a run of adjacent system rows with one search. Returns false, and changes no row, if
+    /// they must be deleted one by one.
+    pub(super) fn remove_adjacent(&mut self, row_keys: &[RowKey]) -> Result<bool, Fault> {
+        if row_keys.is_empty() {
+            return Ok(true);
+        }
+        self.sequence()?;
+
+        // While the shard is copied, each row must pass the recorder.
+        Ok(self.rows.recorder.is_none() && self.rows.remove_adjacent(self.txn, row_keys)?)
+    }
+
+    /// The key in `rows` of a system row.
+    pub(super) fn system_key(&self, kind: RowKind, key: &[u8]) -> RowKey {
+        let Partition { shard, collection } = self.partition;
+        key::row(shard, collection.with_kind(kind), key)[..].into()
     }
 
     /// Ends the step. The next change belongs to a new one, with a new version. Returns whether a
     /// user row changed.
     pub(super) fn finish(&mut self) -> Result<bool, Fault> {
         let expired = std::mem::take(&mut self.expired);
-        if !self.rows.remove_adjacent(self.txn, &expired)? {
+        if !self.remove_adjacent(&expired)? {
             for row_key in expired {
-                let key = row_key.get(PREFIX_BYTES..).unwrap_or_default();
-                self.set_system(RowKind::Expiry, key, None)?;
+                self.set_system(RowKind::Expiry, key::without_prefix(&row_key), None)?;
             }
         }
         if self.metadata != self.rows.summary.metadata(self.partition) {
@@ -354,20 +328,31 @@ impl<'a, 't> Mutation<'a, 't> {
         Ok(*self.version.insert(version))
     }
 
-    /// Writes the change log row and the undo row of a change that is about to be made (HISTORY-1).
+    /// Adds a change to the history (HISTORY-1).
     fn record(
         &mut self,
         slot: &Slot,
-        change: &ChangeRecord,
+        kind: EventKind,
+        new: Option<Row<'_>>,
         (version, operation): (u64, u16),
     ) -> Result<(), Fault> {
-        let change = change.to_bytes();
-        let previous = slot.old.as_ref().map(|_| self.rows.get(self.txn, &slot.row_key));
-        let undo = history::undo_value(operation, previous.transpose()?.flatten());
-        let change_key = history::change_key(version, operation, slot.key());
-        self.insert_system(RowKind::Change, &change_key, &change)?;
-        self.insert_system(RowKind::Undo, &history::undo_key(slot.key(), version), &undo)?;
-        let bytes = change_key.len() + change.len() + undo.len();
+        let chained = history::chained_row(slot, kind).filter(|_| self.rows.chains_changes);
+        let link = chained.map(|replaced| Link { operation, replaced });
+        let value = change::encode(link, self.now_ms, kind, new);
+        let change_key = match chained {
+            Some(_) => change::chained_key(version, slot.key()),
+            None => change::keyed_key(version, operation, slot.key()),
+        };
+        self.insert_system(RowKind::Change, &change_key, &value)?;
+        let mut bytes = change_key.len() + value.len();
+
+        if chained.is_none() {
+            let previous = slot.old.as_ref().map(|_| self.rows.get(self.txn, &slot.row_key));
+            let undo = history::undo_value(operation, previous.transpose()?.flatten());
+            self.insert_system(RowKind::Undo, &history::undo_key(slot.key(), version), &undo)?;
+            bytes += undo.len();
+        }
+
         self.rows.work += super::work::work(1, bytes as u64);
         self.rows.history_bytes += bytes as u64;
         Ok(())

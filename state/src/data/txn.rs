@@ -17,13 +17,14 @@ use api::limits::{TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage};
 use api::txn::{Compare, Keep, Operand, RangeRead, Txn, TxnOp, TxnOutcome};
 use api::watch::Cause;
-use api::{Operation, Outcome, RowKind, Verdict};
+use api::{Operation, Outcome, Verdict};
 use bytes::Bytes;
 use disk::Fault;
 
 use super::decision::number_in;
 use super::lease::Bindings;
 use super::mutation::{Edit, Mutation};
+use super::slot::{Lookup, Slot};
 use super::{SLICE_ROWS, write};
 use crate::format::row::Row;
 use crate::format::system_rows::Metadata;
@@ -44,9 +45,8 @@ impl From<Fault> for Stop {
 
 /// A change that a transaction will make.
 enum Change {
-    /// Writes a key that has no row. A transaction writes each key at most once.
-    Create(Bytes, Edit),
-    Replace(Bytes, Edit),
+    /// No other operation changes this key, so its slot stays valid.
+    Write(Slot, Edit),
     /// No write of the transaction is in this range, so its keys can be listed as they are deleted.
     Delete(KeyRange),
 }
@@ -64,8 +64,8 @@ pub(crate) struct Planner<'t> {
     /// The keys that pushes create, with their numbers.
     pushed: BTreeMap<Bytes, u64>,
     bindings: Bindings,
-    /// The last key that was looked up, with its row. Most transactions write what they compare.
-    last_lookup: Option<(Bytes, Option<Row<'t>>)>,
+    /// The last lookup of a compare. Most transactions write what they compare.
+    last_lookup: Option<Lookup<'t>>,
     /// The rows that were compared or will change, and their size.
     rows: u64,
     bytes: u64,
@@ -92,16 +92,22 @@ impl Mutation<'_, '_> {
 
         for (change, operation) in edits {
             match change {
-                Change::Create(key, edit) => self.create_key(&key, &edit, operation)?,
-                Change::Replace(key, edit) => self.edit_key(&key, &edit, operation)?,
-                Change::Delete(range) => self.delete_all(Cause::Client, operation, |reader| {
-                    let slice = reader.user_rows(&range)?.take(SLICE_ROWS);
-                    slice.map(|found| Ok(found?.0.to_vec())).collect()
-                })?,
+                Change::Write(slot, edit) => self.edit(&slot, &edit, operation).map(drop)?,
+                Change::Delete(range) => self.delete_range(&range, operation)?,
             }
         }
         let changed = self.finish()?;
         Ok(TxnOutcome { revision: self.revision(), changed, branches }.into())
+    }
+
+    fn delete_range(&mut self, range: &KeyRange, operation: u16) -> Result<(), Fault> {
+        if let Some(key) = range.as_key() {
+            return self.delete_key(key, Cause::Client, operation).map(drop);
+        }
+        self.delete_all(Cause::Client, operation, |reader| {
+            let slice = reader.user_rows(range)?.take(SLICE_ROWS);
+            slice.map(|found| Ok(found?.0.to_vec())).collect()
+        })
     }
 }
 
@@ -169,13 +175,15 @@ impl<'t> Planner<'t> {
         Ok(!is_empty || holds_for(compare, None))
     }
 
-    fn look_up(&mut self, key: &Bytes) -> Result<Option<Row<'t>>, Fault> {
-        if let Some((_, row)) = self.last_lookup.as_ref().filter(|(last, _)| last == key) {
-            return Ok(*row);
-        }
-        let row = self.reader.get(RowKind::User, key)?;
-        self.last_lookup = Some((key.clone(), row));
-        Ok(row)
+    /// Returns a key's row, and remembers it for a write that follows.
+    fn look_up(&mut self, key: &[u8]) -> Result<Option<Row<'t>>, Fault> {
+        let lookup = self.take_lookup(key)?;
+        Ok(self.last_lookup.insert(lookup).row())
+    }
+
+    fn take_lookup(&mut self, key: &[u8]) -> Result<Lookup<'t>, Fault> {
+        let last = self.last_lookup.take_if(|last| last.key() == key);
+        last.map_or_else(|| self.reader.look_up(key), Ok)
     }
 
     fn check_revision(&self, read: &RangeRead) -> Result<(), Stop> {
@@ -192,7 +200,8 @@ impl<'t> Planner<'t> {
 
     fn write(&mut self, operation: &Operation, lifetime: Lifetime, keep: Keep) -> Result<(), Stop> {
         let key = operation.key();
-        let present = self.look_up(key)?;
+        let lookup = self.take_lookup(key)?;
+        let present = lookup.row();
         let mut new =
             match (write::plan(operation, lifetime, present.as_ref(), self.now_ms), operation) {
                 ((Some(Edit::Put(new)), ..), _) => new,
@@ -226,16 +235,23 @@ impl<'t> Planner<'t> {
         let bound = self.bindings.add(self.reader, key, before, &new)?;
         bound.map_err(|verdict| Stop::Rejected(verdict, new.lease.map_or(0, LeaseId::get)))?;
 
-        let change = if present.is_some() { Change::Replace } else { Change::Create };
-        self.edits.push((change(key.clone(), Edit::Put(new)), self.next_operation));
+        let change = Change::Write(self.reader.slot(lookup)?, Edit::Put(new));
+        self.edits.push((change, self.next_operation));
         Ok(())
     }
 
     fn delete(&mut self, range: &KeyRange) -> Result<(), Stop> {
-        for found in self.reader.user_rows(range)? {
-            let (key, row) = found?;
-            self.charge(row.counted_bytes(key))?;
+        if let Some(key) = range.as_key() {
+            if let Some(row) = self.look_up(key)? {
+                self.charge(row.counted_bytes(key))?;
+            }
+        } else {
+            for found in self.reader.user_rows(range)? {
+                let (key, row) = found?;
+                self.charge(row.counted_bytes(key))?;
+            }
         }
+
         self.edits.push((Change::Delete(range.clone()), self.next_operation));
         Ok(())
     }

@@ -8,12 +8,13 @@ use disk::Fault;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::history::undo_key;
+use crate::format::change::Change;
 use crate::format::key::Partition;
 use crate::format::row::Row;
-use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
+use crate::format::system_rows::{LeaseRecord, Metadata};
 use crate::rows::partition::{PartitionReader, numbered};
 
-/// How the change log is matched with the undo log (HISTORY-1).
+/// How the keyed changes are matched with the undo log (HISTORY-1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HistoryCheck {
     /// Both rows of a change flip the same bits of this digest, which ends at 0 if the logs match.
@@ -41,9 +42,11 @@ impl HistoryCheck {
 /// Whether a row from another group or from a backup can be stored and summarized.
 pub(super) fn is_well_formed(row: &moves::MovedRow) -> bool {
     let value = row.value.clone();
-    let is_readable = match row.place().and_then(|(_, id, _)| id.kind()) {
-        Some(RowKind::Metadata) => Metadata::from_bytes(value).is_ok(),
-        Some(RowKind::Change) => ChangeRecord::from_bytes(value).is_ok(),
+    let is_readable = match row.place().and_then(|(_, id, key)| Some((id.kind()?, key))) {
+        Some((RowKind::Metadata, _)) => Metadata::from_bytes(value).is_ok(),
+        Some((RowKind::Change, key)) => {
+            Change::parse(key, &value).is_some_and(|change| change.effect().is_ok())
+        }
         _ => true,
     };
     let is_deleted = row.version == 0;
@@ -86,8 +89,11 @@ pub(super) fn problem(
             (metadata.is_ok_and(fits), "HISTORY-3: its revision is above the shard's sequence")
         }
         Some(RowKind::Change) => {
-            let change = reader.split_change_key(key)?;
-            reader.decode::<ChangeRecord>(row)?;
+            let change = reader.open_change((key, *row))?;
+            reader.effect_of(&change)?;
+            if change.replaced.is_some() {
+                return Ok(None);
+            }
             let look_up = || exists(RowKind::Undo, &undo_key(change.key, change.version));
             let undone = history.check(reader.partition, key, look_up)?;
             (undone, "HISTORY-1: it has no undo row")

@@ -51,6 +51,11 @@ pub(crate) fn row(shard: ShardId, collection: CollectionId, key: &[u8]) -> Vec<u
     [&prefix(shard, collection), key].concat()
 }
 
+/// Returns the part of a key that follows its [`prefix`].
+pub(crate) fn without_prefix(key: &[u8]) -> &[u8] {
+    key.get(PREFIX_BYTES..).unwrap_or_default()
+}
+
 /// Splits a key into shard, collection and the rest. Returns `None` if it is too short.
 pub(crate) fn split(key: &[u8]) -> Option<(ShardId, CollectionId, &[u8])> {
     let (shard, rest) = key.split_first_chunk::<2>()?;

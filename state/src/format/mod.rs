@@ -5,6 +5,7 @@
 //! docs/internals/state-format.md has the byte layouts.
 
 pub(crate) mod blob;
+pub(crate) mod change;
 pub mod counts;
 pub mod fences;
 pub(crate) mod index;

@@ -168,6 +168,13 @@ impl<'t> Row<'t> {
         to.write_all(self.value)
     }
 
+    /// Returns the encoded row.
+    pub(crate) fn to_vec(self) -> Vec<u8> {
+        let mut encoded = Vec::with_capacity(self.stored_bytes());
+        self.write_to(&mut encoded).expect("writing to memory succeeds");
+        encoded
+    }
+
     fn flags(&self) -> u8 {
         self.attributes.lineage.map_or(FLAGS_PLAIN, |_| FLAGS_ORDERED)
     }

@@ -17,7 +17,8 @@ use disk::fault::OrFault;
 use super::interrupt::Interrupt;
 use super::scan::Rows;
 use super::table::RowTable;
-use crate::format::key::{self, PREFIX_BYTES, Partition};
+use crate::format::change::{Change, Effect};
+use crate::format::key::{self, Partition};
 use crate::format::row::Row;
 use crate::overlay::RoTxn;
 
@@ -43,6 +44,24 @@ impl<'t> PartitionReader<'t> {
         self.rows.get(self.txn, &key::row(self.partition.shard, self.id(kind), key))
     }
 
+    /// The changes from `start` up to `end` in the change log.
+    pub(crate) fn changes(
+        self,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> Result<impl Iterator<Item = Result<Change<'t>, Fault>> + use<'t>, Fault> {
+        let rows = self.range(RowKind::Change, start, end)?;
+        Ok(rows.map(move |found| self.open_change(found?)))
+    }
+
+    pub(crate) fn open_change<'c>(self, (key, row): Keyed<'c>) -> Result<Change<'c>, Fault> {
+        Change::parse(key, row.value).ok_or_else(|| self.corrupt("a change is malformed"))
+    }
+
+    pub(crate) fn effect_of(self, change: &Change<'_>) -> Result<Effect, Fault> {
+        change.effect().map_err(|error| self.corrupt(&error.to_string()))
+    }
+
     /// The rows of this kind from `start` up to `end`, in order.
     pub(crate) fn range(
         self,
@@ -60,7 +79,7 @@ impl<'t> PartitionReader<'t> {
 
         Ok(rows.map(move |found| {
             let (row_key, stored) = found.or_fault("read rows", path)?;
-            let key = row_key.get(PREFIX_BYTES..).unwrap_or_default();
+            let key = key::without_prefix(row_key);
             let row = Row::open(id, key, stored);
             Ok((key, row.map_err(|what| crate::format::row::broken(row_key, what, path))?))
         }))
@@ -90,9 +109,7 @@ impl<'t> PartitionReader<'t> {
             (Some(interrupt), Ok(row_key)) => interrupt.allows_row(row_key.len()),
             _ => true,
         });
-        Ok(keys.map(move |found| {
-            Ok(found.or_fault("read keys", path)?.get(PREFIX_BYTES..).unwrap_or_default())
-        }))
+        Ok(keys.map(move |found| found.map(key::without_prefix).or_fault("read keys", path)))
     }
 
     /// Decodes the value of a system row.

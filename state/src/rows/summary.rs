@@ -19,10 +19,11 @@ use imbl::{OrdMap, OrdSet};
 use super::key_index::KeyIndex;
 use super::partition::PartitionReader;
 use super::table::RowTable;
+use crate::format::change::Change;
 use crate::format::key::{self, Partition};
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
-use crate::format::system_rows::{ChangeRecord, LeaseRecord, Metadata};
+use crate::format::system_rows::{LeaseRecord, Metadata};
 use crate::format::time::TimeOffset;
 use crate::overlay::RoTxn;
 
@@ -301,8 +302,8 @@ impl Summary {
                 }
                 self.expiries.extend(number.map(|expiry_ms| (partition, expiry_ms)));
                 self.by_expiry.extend(number.map(entry));
-            } else if let Some((version, (_, row))) = number.zip(first) {
-                let time_ms = reader.decode::<ChangeRecord>(&row)?.time_ms;
+            } else if let Some(first) = first {
+                let Change { version, time_ms, .. } = reader.open_change(first)?;
                 self.oldest.insert(partition, OldestChange { version, time_ms });
             } else {
                 self.oldest.remove(&partition);

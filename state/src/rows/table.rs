@@ -69,6 +69,8 @@ pub(crate) struct RowTable {
     loose: loose::LoosePages,
     /// Whether the current entry is [metered](api::Payload::is_metered).
     pub(crate) is_metered: bool,
+    /// Whether it may write [chained changes](api::Payload::chains_changes).
+    pub(crate) chains_changes: bool,
     /// The work that commands have caused since the last commit, in bytes.
     pub(crate) work: u64,
     /// The size of the history that was written since the store last reset this.
@@ -99,6 +101,13 @@ struct Target<'k> {
     is_inline: bool,
 }
 
+/// A verified row, with its pointer if it is a blob.
+#[derive(Clone, Copy)]
+pub(crate) struct Located<'t> {
+    pub(crate) row: Row<'t>,
+    blob: Option<Pointer>,
+}
+
 /// What is needed to remove an overwritten or deleted row from the counts and the index.
 pub(crate) struct Old {
     pub(crate) version: u64,
@@ -123,7 +132,7 @@ impl Target<'_> {
         self.indexed.then(|| index::entry(self.shard, self.collection, self.user_key, value))
     }
 
-    fn old(&self, (row, blob): &(Row<'_>, Option<Pointer>)) -> Old {
+    fn old(&self, Located { row, blob }: &Located<'_>) -> Old {
         Old {
             version: row.version,
             attributes: row.attributes,
@@ -155,6 +164,7 @@ impl RowTable {
             recorder: None,
             loose: loose::LoosePages::default(),
             is_metered: false,
+            chains_changes: false,
             work: 0,
             history_bytes: 0,
             limits: Limits::default(),
@@ -179,14 +189,20 @@ impl RowTable {
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
     ) -> Result<Option<Row<'t>>, Fault> {
-        Ok(self.locate(txn, row_key)?.map(|(row, _)| row))
+        Ok(self.locate(txn, row_key)?.map(|found| found.row))
     }
 
-    fn locate<'t>(
+    /// Like [`Self::get`], for a row that may then be replaced.
+    pub(crate) fn locate<'t>(
         &self,
         txn: &'t RoTxn<'_>,
         row_key: &[u8],
-    ) -> Result<Option<(Row<'t>, Option<Pointer>)>, Fault> {
+    ) -> Result<Option<Located<'t>>, Fault> {
+        // No row has a key that is too long to store.
+        if row_key.len() > key::LMDB_KEY_BYTES_MAX {
+            return Ok(None);
+        }
+
         let path = self.tables.path();
         let Some(stored) = self.tables.rows.get(txn, row_key).or_fault("read row", path)? else {
             self.verify_missing(txn, row_key).or_fault("read row", path)?;
@@ -197,7 +213,7 @@ impl RowTable {
         let stored = blob::resolve(self.tables.meta, txn, stored).or_fault("read blob", path)?;
         let (_, collection, user_key) = self.split(row_key)?;
         let row = Row::open(collection, user_key, stored);
-        Ok(Some((row.map_err(|what| row::broken(row_key, what, path))?, blob)))
+        Ok(Some(Located { row: row.map_err(|what| row::broken(row_key, what, path))?, blob }))
     }
 
     /// Reads the encoded row under `row_key`, without verifying it.
@@ -258,22 +274,25 @@ impl RowTable {
         Ok(self.counts.get(txn, partition)?.is_some_and(|counts| counts.rows > 0))
     }
 
-    /// Passes the row under `row_key` to `inspect`, and returns what [`Self::set`] needs to replace
-    /// it.
-    pub(crate) fn find<T>(
-        &mut self,
-        txn: &RoTxn<'_>,
-        row_key: &[u8],
-        inspect: impl FnOnce(Option<&Row<'_>>) -> T,
-    ) -> Result<(Option<Old>, T), Fault> {
-        // No row has a key that is too long to store.
-        let fits = row_key.len() <= key::LMDB_KEY_BYTES_MAX;
-        let present = if fits { self.locate(txn, row_key)? } else { None };
-        let old = present.map(|row| self.target(txn, row_key).map(|target| target.old(&row)));
-        Ok((old.transpose()?, inspect(present.as_ref().map(|(row, _)| row))))
+    /// Returns what [`Self::set`] needs to replace the row under `row_key`.
+    pub(crate) fn find(&self, txn: &RoTxn<'_>, row_key: &[u8]) -> Result<Option<Old>, Fault> {
+        self.locate(txn, row_key)?.map(|found| self.old(txn, row_key, &found)).transpose()
     }
 
-    /// Writes or removes the row that [`Self::find`] has just looked up.
+    /// Like [`Self::find`], for a row that was looked up already.
+    pub(crate) fn old(
+        &self,
+        txn: &RoTxn<'_>,
+        row_key: &[u8],
+        found: &Located<'_>,
+    ) -> Result<Old, Fault> {
+        let (shard, collection, user_key) = self.split(row_key)?;
+        let indexed = self.indexed.peek(txn, collection)?;
+        let indexed = indexed.is_some_and(|indexed| indexed.covers(row_key));
+        Ok(Target { shard, collection, user_key, row_key, indexed, is_inline: true }.old(found))
+    }
+
+    /// Writes or removes a row. `old` must describe it as it is now.
     pub(crate) fn set(
         &mut self,
         txn: &mut RwTxn<'_>,

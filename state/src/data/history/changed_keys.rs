@@ -1,4 +1,4 @@
-//! Finds the keys of a range that may have changed since a point, in order.
+//! Finds the keys of a range that may have been deleted since a point, in order.
 //!
 //! Both logs have these keys, and either can be slow. The undo log also has every key of the range
 //! that changed earlier, such as all former contenders of a lock. The change log also has every
@@ -7,22 +7,21 @@
 //! So keys come from the undo log while the change log is read alongside, and from the change log
 //! once that has ended. The cost is proportional to that of the cheaper one.
 //!
-//! A reader that needs only the deleted keys can use the key index's journal instead of the change
-//! log. Overwrites and creations then cost it nothing.
+//! The key index's journal replaces the change log if it reaches back far enough. Overwrites and
+//! creations then cost nothing.
 
 use std::collections::BTreeSet;
 
-use api::RowKind;
 use api::row::KeyRange;
 use disk::Fault;
 use failpoints::bounds::or_tiny;
 
-use super::change_key;
+use crate::format::change::keyed_key;
 use crate::rows::key_index::PartitionIndex;
 use crate::rows::partition::PartitionReader;
 
 /// The change log rows that are read for each key. They cost less than its lookups in the undo log.
-const CHANGES_PER_KEY: usize = 4;
+pub(super) const CHANGES_PER_KEY: usize = 4;
 
 /// The same for the entries of the journal, which is in memory.
 const DELETIONS_PER_KEY: usize = 32;
@@ -30,10 +29,10 @@ const DELETIONS_PER_KEY: usize = 32;
 /// The change log is not read further once this many of its keys are in memory, about 3 MiB.
 const LOGGED_KEYS_MAX: usize = 100_000;
 
-/// Keys in the order of their changes.
+/// The keys of changes, in any order.
 type Log<'t> = Box<dyn Iterator<Item = Result<&'t [u8], Fault>> + 't>;
 
-/// A cursor over the keys that have changed, and possibly others.
+/// A cursor over the keys that were deleted, and possibly others.
 pub(super) struct ChangedKeys<'t> {
     reader: PartitionReader<'t>,
     range: &'t KeyRange,
@@ -44,7 +43,6 @@ pub(super) struct ChangedKeys<'t> {
 }
 
 impl<'t> ChangedKeys<'t> {
-    /// Finds all keys that have changed, or with an `index` at least those that were deleted.
     pub(super) fn since(
         reader: PartitionReader<'t>,
         range: &'t KeyRange,
@@ -54,9 +52,8 @@ impl<'t> ChangedKeys<'t> {
         let log: Log<'t> = match index {
             Some(index) => Box::new(index.deleted_since(point).map(Ok)),
             None => {
-                let rows =
-                    reader.range(RowKind::Change, &change_key(point.0, point.1, b""), None)?;
-                Box::new(rows.map(move |change| Ok(reader.split_change_key(change?.0)?.key)))
+                let changes = reader.changes(&keyed_key(point.0, point.1, b""), None)?;
+                Box::new(changes.map(|change| Ok(change?.key)))
             }
         };
         let changes_per_key = if index.is_some() { DELETIONS_PER_KEY } else { CHANGES_PER_KEY };

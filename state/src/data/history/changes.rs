@@ -7,23 +7,22 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::iter::Peekable;
 
 use api::limits::RANGE_BYTES_MAX;
 use api::query::{QueryError, ReadOutput};
 use api::row::{self, KeyRange};
 use api::watch::{Event, EventKind, Positions};
-use api::{CollectionId, RowKind, ShardId};
+use api::{CollectionId, ShardId};
 use bytes::Bytes;
 use disk::Fault;
 use failpoints::bounds::or_tiny;
 use runtime::account;
 
+use super::after_version;
 use super::past::end_of;
-use super::{ChangeKey, after_version, change_key};
+use crate::format::change::{Change, Effect, keyed_key};
 use crate::format::key::Partition;
 use crate::format::row::Row;
-use crate::format::system_rows::ChangeRecord;
 use crate::read::view::View;
 use crate::rows::partition::PartitionReader;
 
@@ -71,13 +70,14 @@ impl View {
                 return Ok(Err(QueryError::Compacted { oldest: metadata.oldest_revision() }));
             }
             if position < sequence && !request.range.is_empty() {
-                logs.push((reader, log_from(reader, &after_version(position))?));
+                logs.push((reader, reader.changes(&after_version(position), None)?.peekable()));
             }
         }
 
         // Holds each log under the version of its next change. All start at 0, to be read first.
         let mut heap: BinaryHeap<_> = (0..logs.len()).map(|log| Reverse((0, log))).collect();
         let mut events = Vec::new();
+        let mut of_version = Vec::new();
         let mut bytes = 0;
         let mut scanned = 0;
         let mut position = 0;
@@ -94,14 +94,14 @@ impl View {
 
             position = version;
             let (reader, log) = logs.get_mut(number).expect("the heap holds indexes of logs");
-            let is_next = |entry: &Result<(ChangeKey<'_>, _), _>| {
-                entry.as_ref().map_or(true, |(change, _)| change.version == version)
+            let is_next = |entry: &Result<Change<'_>, _>| {
+                entry.as_ref().map_or(true, |change| change.version == version)
             };
             let mut skipped = 0;
-            while let Some((change, row)) = log.next_if(is_next).transpose()? {
+            while let Some(change) = log.next_if(is_next).transpose()? {
                 scanned += 1;
                 if request.range.contains(change.key) {
-                    let event = self.event(*reader, change, &row, request.previous)?;
+                    let event = self.event(*reader, &change, request.previous)?;
                     if account::charge(event.bytes()).is_err() {
                         return Ok(Err(QueryError::TooLarge));
                     }
@@ -110,17 +110,23 @@ impl View {
                         interrupt.allows_row(event.row.value.len());
                     }
                     bytes += event.bytes();
-                    events.push(event);
+                    of_version.push((change.operation, change.key, event));
                 } else {
                     skipped += 1;
-                    skipped_bytes += change.key.len() + row.value.len();
+                    skipped_bytes += change.key.len() + change.value_bytes;
                     if skipped % or_tiny(SKIPS_PER_SEEK, 2) == 0 {
-                        *log = log_from(*reader, &next_candidate(change, request.range))?;
+                        *log = reader
+                            .changes(&next_candidate(&change, request.range), None)?
+                            .peekable();
                     }
                 }
             }
 
-            if let Some(Ok((next, _))) = log.peek() {
+            // Chained changes are stored in the order of their keys.
+            of_version.sort_by_key(|&(operation, key, _)| (operation, key));
+            events.extend(of_version.drain(..).map(|(.., event)| event));
+
+            if let Some(Ok(next)) = log.peek() {
                 heap.push(Reverse((next.version, number)));
             }
         }
@@ -128,14 +134,14 @@ impl View {
         Ok(Ok(ReadOutput::Changes { events, position: newest, more: false }))
     }
 
-    fn event(
+    fn event<'t>(
         &self,
-        reader: PartitionReader<'_>,
-        ChangeKey { version, key, .. }: ChangeKey<'_>,
-        record: &Row<'_>,
+        reader: PartitionReader<'t>,
+        change: &Change<'t>,
         with_previous: bool,
     ) -> Result<Event, Fault> {
-        let ChangeRecord { kind, copy, time_ms } = reader.decode(record)?;
+        let Change { version, key, time_ms, .. } = *change;
+        let Effect { kind, copy } = reader.effect_of(change)?;
         let shard = reader.partition.shard;
         let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(shard));
         let row = match (kind, copy) {
@@ -153,30 +159,18 @@ impl View {
             }
         };
 
-        let previous = if with_previous { reader.row_at(key, Some((version, 0)))? } else { None };
+        let previous = if with_previous { reader.replaced_by(change)? } else { None };
         Ok(Event { shard, kind, row, previous: previous.map(owned), time_ms })
     }
 }
 
-/// A row of the change log, with its decoded key.
-type Change<'t> = (ChangeKey<'t>, Row<'t>);
-
-fn log_from<'t>(
-    reader: PartitionReader<'t>,
-    start: &[u8],
-) -> Result<Peekable<impl Iterator<Item = Result<Change<'t>, Fault>> + use<'t>>, Fault> {
-    let decode = move |(key, row)| Ok((reader.split_change_key(key)?, row));
-    let log = reader.range(RowKind::Change, start, None)?;
-    Ok(log.map(move |found| found.and_then(decode)).peekable())
-}
-
 /// The first key of the change log after `skipped` that can be in `range`. The changes of one
 /// operation are in key order, so a watch need not read a large delete of other keys.
-fn next_candidate(skipped: ChangeKey<'_>, range: &KeyRange) -> Vec<u8> {
-    let ChangeKey { version, operation, key } = skipped;
-    if *key < *range.start {
-        change_key(version, operation, &range.start)
+fn next_candidate(skipped: &Change<'_>, range: &KeyRange) -> Vec<u8> {
+    let operation = skipped.stored_operation();
+    if *skipped.key < *range.start {
+        keyed_key(skipped.version, operation, &range.start)
     } else {
-        change_key(version, operation + 1, b"")
+        keyed_key(skipped.version, operation + 1, b"")
     }
 }

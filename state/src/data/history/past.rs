@@ -1,15 +1,18 @@
 //! Reads an ordered collection as it was at an earlier point.
 //!
-//! A key's state at a point is in its first undo row at or after that point. If it has none, the
-//! live row has not changed since. A read of a range merges the live rows with the keys that may
-//! have been deleted ([`ChangedKeys`]).
+//! A read starts from the key's first undo row at or after that point, or else from its live row.
+//! Any changes between the point and that row are chained, so it follows them back. A read of a
+//! range merges the live rows with the keys that may have been deleted ([`ChangedKeys`]).
 
+use api::RowKind;
 use api::limits::RANGE_BYTES_MAX;
 use api::row::{self, KeyRange};
 use api::txn::RangeRead;
+use api::watch::EventKind;
 use disk::Fault;
 
-use super::changed_keys::ChangedKeys;
+use super::changed_keys::{CHANGES_PER_KEY, ChangedKeys};
+use crate::format::change::{Link, chained_key, keyed_key};
 use crate::format::row::Row;
 use crate::rows::key_index::PartitionIndex;
 use crate::rows::partition::PartitionReader;
@@ -25,10 +28,8 @@ pub(crate) fn end_of(revision: u64) -> Point {
 impl<'t> PartitionReader<'t> {
     /// The row under `key` at `point`.
     pub(crate) fn row_at(self, key: &[u8], point: Point) -> Result<Option<Row<'t>>, Fault> {
-        match self.undone(key, point)? {
-            Some(previous) => Ok(previous),
-            None => self.get(api::RowKind::User, key),
-        }
+        let current = || self.get(RowKind::User, key);
+        point.map_or_else(current, |point| self.undo_to(key, point, current))
     }
 
     /// Passes the rows in `range` at `point` to `visit`, in order, until it returns false.
@@ -70,9 +71,9 @@ impl<'t> PartitionReader<'t> {
     }
 
     /// Counts the rows in `range` at `point`. If that is older than the key index's journal, it
-    /// reads the rows that may have changed since.
+    /// reads the changes since, or else the rows if they are fewer.
     pub(crate) fn count_at(self, range: &KeyRange, point: Point) -> Result<u64, Fault> {
-        let mut count = self.count_user_rows(range)?;
+        let count = self.count_user_rows(range)?;
         let Some(since) = self.unless_current(point) else { return Ok(count) };
 
         if let Some(index) = self.index_since(point) {
@@ -83,16 +84,39 @@ impl<'t> PartitionReader<'t> {
             return Ok(count.saturating_add_signed(after_view - index.growth(range, since)));
         }
 
-        let mut changed = ChangedKeys::since(self, range, since, None)?;
-        let mut start = range.start.to_vec();
-        while let Some(key) = changed.seek(&start)? {
-            if let Some(previous) = self.undone(&key, point)? {
-                let current = self.get(api::RowKind::User, &key)?;
-                count = count + u64::from(previous.is_some()) - u64::from(current.is_some());
-            }
-            start = [&key[..], &[0]].concat();
+        let changes_max = CHANGES_PER_KEY.saturating_mul(count.try_into().unwrap_or(usize::MAX));
+        if let Some(growth) = self.logged_growth(range, since, changes_max)? {
+            return Ok(count.saturating_add_signed(-growth));
         }
-        Ok(count)
+
+        let mut visited = 0;
+        self.visit_at(range, point, |_, _| {
+            visited += 1;
+            true
+        })?;
+        Ok(visited)
+    }
+
+    /// The keys that were created in `range` from `since` on, less those that were deleted. Returns
+    /// `None` if the whole collection has had more than `changes_max` changes.
+    fn logged_growth(
+        self,
+        range: &KeyRange,
+        since: (u64, u16),
+        changes_max: usize,
+    ) -> Result<Option<i64>, Fault> {
+        let mut changes = self.changes(&keyed_key(since.0, since.1, b""), None)?.fuse();
+        let mut growth = 0;
+
+        for change in changes.by_ref().take(changes_max) {
+            let change = change?;
+            if change.point() >= since && range.contains(change.key) {
+                let exists = self.effect_of(&change)?.kind == EventKind::Put;
+                let existed = self.replaced_by(&change)?.is_some();
+                growth += i64::from(exists) - i64::from(existed);
+            }
+        }
+        Ok(changes.next().transpose()?.is_none().then_some(growth))
     }
 
     /// Reads a page at `point`, and returns whether more rows follow.
@@ -141,19 +165,37 @@ impl<'t> PartitionReader<'t> {
         match (&current, point) {
             (_, None) => Ok(current),
             (Some(row), Some((version, _))) if row.version < version => Ok(current),
-            _ => Ok(self.undone(key, point)?.unwrap_or(current)),
+            (_, Some(point)) => self.undo_to(key, point, || Ok(current)),
         }
     }
 
-    /// The key's state at `point`, if it has changed since.
-    fn undone(self, key: &[u8], point: Point) -> Result<Option<Option<Row<'t>>>, Fault> {
-        let Some(point) = point else { return Ok(None) };
-        for undo in self.undo_rows(key, point.0)? {
-            let undo = undo?;
-            if undo.point >= point {
-                return Ok(Some(undo.previous));
-            }
+    /// The row at `point` of a key. It asks for the `current` row only if it needs that.
+    fn undo_to(
+        self,
+        key: &[u8],
+        point: (u64, u16),
+        current: impl FnOnce() -> Result<Option<Row<'t>>, Fault>,
+    ) -> Result<Option<Row<'t>>, Fault> {
+        let mut undo_rows = self.undo_rows(key, point.0)?;
+        let mut next = undo_rows.next().transpose()?;
+
+        // An earlier operation of the point's own revision may have written the key.
+        let mut unchanged_below = point.0;
+        if next.is_some_and(|undo| undo.point < point) {
+            unchanged_below += 1;
+            next = undo_rows.next().transpose()?;
         }
-        Ok(None)
+
+        let mut found = next.map_or_else(current, |undo| Ok(undo.previous))?;
+        while let Some(row) = found.filter(|row| row.version >= unchanged_below) {
+            let change = self.get(RowKind::Change, &chained_key(row.version, key))?;
+            let link = change.and_then(|change| Link::split(change.value));
+            let (link, _) = link.ok_or_else(|| self.corrupt("HISTORY-1: a row has no change"))?;
+            if (row.version, link.operation) < point {
+                break;
+            }
+            found = self.open_replaced(key, link.replaced)?;
+        }
+        Ok(found)
     }
 }

@@ -20,6 +20,7 @@ use crate::data::lifecycle;
 use crate::data::moves::Stage;
 use crate::data::verify::VerifyReport;
 use crate::dedup::Bounds;
+use crate::format::blob::OTHER_RECORDS;
 use crate::meta::drops::DropStep;
 use crate::meta::tests::harness::Harness as Meta;
 use crate::read::view::View;
@@ -239,7 +240,8 @@ impl Cluster {
         let meta = self.meta.state();
         assert!(meta.sharding.moves.is_empty() && meta.drops.is_empty());
         for view in meta.groups.iter().map(|gid| self.view(gid.0)) {
-            assert!(view.tables.meta.is_empty(&view.txn).unwrap(), "a move left records behind");
+            let mut records = view.tables.meta.range(&view.txn, &OTHER_RECORDS).unwrap();
+            assert!(records.next().is_none(), "a move left records behind");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Tests of TTLs, history, transactions and leases, and the helpers that they share.
 
 mod blobs;
+mod chains;
 mod cost;
 mod counts;
 mod history;

@@ -32,6 +32,8 @@ pub(super) struct Harness {
     bounds: Bounds,
     /// The stamp of the next entry.
     pub(super) time_ms: u64,
+    /// The format of the next entry.
+    pub(super) format: PayloadFormat,
     /// The last applied index.
     pub(super) index: u64,
     requests: u64,
@@ -54,6 +56,7 @@ impl Harness {
             memtable: None,
             bounds,
             time_ms: 1_000_000,
+            format: PayloadFormat::Unmetered,
             index: 0,
             requests: 0,
             log: Vec::new(),
@@ -104,8 +107,7 @@ impl Harness {
 
     /// Applies one entry in a transaction of its own.
     pub(super) fn apply(&mut self, content: &Content) -> Vec<CommandResult> {
-        self.try_apply(&Payload::encode_as(PayloadFormat::Unmetered, self.time_ms, content))
-            .unwrap()
+        self.try_apply(&Payload::encode_as(self.format, self.time_ms, content)).unwrap()
     }
 
     /// Applies one entry as a cluster of version 5 encodes it.
@@ -144,7 +146,7 @@ impl Harness {
     pub(super) fn apply_and_lose(&mut self, content: &Content) {
         let (environment, rows, machine) = self.open.as_mut().unwrap();
         let mut txn = direct(environment, self.memtable.as_ref());
-        let payload = Payload::encode_as(PayloadFormat::Unmetered, self.time_ms, content);
+        let payload = Payload::encode_as(self.format, self.time_ms, content);
         machine.apply(rows, &mut txn, self.index + 1, &payload).unwrap();
         rows.write_back(&mut txn).unwrap();
         drop(txn);

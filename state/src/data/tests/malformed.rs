@@ -29,7 +29,7 @@ fn an_unreadable_payload_is_a_fault_and_changes_nothing() {
     let payloads = [
         Payload(Bytes::new()),
         Payload(Bytes::from_static(b"\x01\x63\0\0\0\0\0\0\0\0")),
-        Payload(Bytes::from_static(b"\x04\x01\0\0\0\0\0\0\0\0")),
+        Payload(Bytes::from_static(b"\x05\x01\0\0\0\0\0\0\0\0")),
         // The first command is fine, and is undone with the second.
         Payload::encode(harness.time_ms, &Content::Commands(vec![good, truncated])),
         Payload::encode(harness.time_ms, &Content::Commands(vec![Bytes::new()])),

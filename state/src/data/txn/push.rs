@@ -56,8 +56,9 @@ impl Planner<'_> {
 
         let mut created = BTreeSet::new();
         let conflicts = self.edits.iter().filter_map(|(change, _)| match change {
-            Change::Create(key, _) => self.pushed.get(key).filter(|_| !created.insert(key)),
-            Change::Replace(..) => None,
+            Change::Write(slot, _) => {
+                self.pushed.get(slot.key()).filter(|_| !created.insert(slot.key()))
+            }
             Change::Delete(range) => {
                 let (key, number) = self.pushed.range::<Bytes, _>(&range.start..).next()?;
                 range.contains(key).then_some(number)

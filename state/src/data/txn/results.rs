@@ -11,8 +11,8 @@ use disk::Fault;
 use runtime::account::{self, OutOfMemory};
 
 use super::{Planner, Stop};
-use crate::data::history::change_key;
 use crate::data::history::past::{Point, end_of};
+use crate::format::change::keyed_key;
 use crate::rows::partition::PartitionReader;
 
 /// Why there are no results.
@@ -131,12 +131,12 @@ impl ResultReader<'_> {
             TxnOp::Delete { previous: with_previous, .. } => {
                 let mut count = 0;
                 let mut previous = Vec::new();
-                let first = change_key(revision, number, b"");
-                let past = change_key(revision, number + 1, b"");
+                let first = keyed_key(revision, number, b"");
+                let past = keyed_key(revision, number + 1, b"");
                 // Without a change, the point is in a later revision, whose changes are not ours.
-                let log = self.reader.range(RowKind::Change, &first, Some(&past))?;
-                for found in log.take_while(|_| changed) {
-                    let key = self.reader.split_change_key(found?.0)?.key;
+                let log = self.reader.changes(&first, Some(&past))?;
+                for change in log.take_while(|_| changed) {
+                    let key = change?.key;
                     count += 1;
                     previous.extend(if *with_previous { row_at(key, point)? } else { None });
                 }

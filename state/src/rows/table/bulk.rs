@@ -101,8 +101,8 @@ impl RowTable {
         Ok(rows_max - left)
     }
 
-    /// Removes these entries of one expiry index, if they exist and are adjacent in this
-    /// order. Otherwise changes nothing, and returns false. The recorder does not see this.
+    /// Removes these entries of one expiry index or change log, if they exist and are adjacent in
+    /// this order. Otherwise changes nothing, and returns false. The recorder does not see this.
     pub(crate) fn remove_adjacent(
         &mut self,
         txn: &mut RwTxn<'_>,
@@ -123,7 +123,7 @@ impl RowTable {
                 return Ok(false);
             };
             let broken = |what| row::broken(row_key, what, path);
-            let user_key = row_key.get(key::PREFIX_BYTES..).unwrap_or_default();
+            let user_key = key::without_prefix(row_key);
             let row = Row::open(collection, user_key, row).map_err(broken)?;
             let counted = left.subtract(row.counted_bytes(user_key), row.check);
             counted.ok_or_else(|| broken("K3: row was never counted"))?;

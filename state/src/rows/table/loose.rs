@@ -64,7 +64,7 @@ mod tests {
     fn set(rows: &mut RowTable, txn: &mut RwTxn<'_>, number: u32, value: Option<&[u8]>) {
         let user_key = number.to_be_bytes();
         let row_key = key::row(ShardId(0), CollectionId(1), &user_key);
-        let (old, ()) = rows.find(txn, &row_key, |_| ()).unwrap();
+        let old = rows.find(txn, &row_key).unwrap();
         let new = value.map(|value| Row::new(CollectionId(1), &user_key, 1, value));
         rows.set(txn, &row_key, old.as_ref(), new).unwrap();
     }

@@ -61,7 +61,7 @@ impl RowTable {
         let value = metadata.as_ref().map(Encode::to_bytes);
         let new = value.as_deref().map(|value| Row::new(id, b"", version, value));
 
-        let (old, ()) = self.find(txn, &row_key, |_| ())?;
+        let old = self.find(txn, &row_key)?;
         self.set(txn, &row_key, old.as_ref(), new)
     }
 }

@@ -1,5 +1,6 @@
 //! Tests upgrades from release 0.6.0, and the way back to it.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -144,6 +145,53 @@ async fn a_cluster_goes_forward_back_and_forward_again_under_load() {
         let options = Options::default().nodes(1).binary(&old).restored(&file, &[]);
         assert_data_of_the_old_features(&Cluster::start_with(options).await.library()).await;
     }
+}
+
+/// The history then has changes of both releases, and the move copies both kinds.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_collection_keeps_its_past_when_it_moves_while_the_upgrade_is_finished() {
+    let mut cluster = cluster_of(V0_6, 3).await;
+    cluster.rdbctl_eventually("collections create jobs --ordered").await;
+    let client = cluster.library();
+    let jobs = client.kv("jobs");
+    let mut versions = Vec::new();
+    let mut count = async || {
+        let value = versions.len().to_string();
+        versions.push(jobs.put("counter", value).await.unwrap().version);
+    };
+
+    // These rows make the move outlast the end of the upgrade.
+    for key in 0..40 {
+        jobs.put(format!("large-{key}"), vec![b'v'; 1_000_000]).await.unwrap();
+        count().await;
+    }
+    for index in 0..cluster.nodes.len() {
+        cluster.node(index).terminate();
+        start_with(&mut cluster.nodes[index..=index], &binary::path());
+        cluster.node(index).wait_ready(READY_MAX).await;
+    }
+    cluster.wait_led().await;
+
+    let is_done = Cell::new(false);
+    let changes = async {
+        tokio::join!(move_a_shard(&cluster), cluster.rdbctl_eventually("cluster finish-upgrade"));
+        is_done.set(true);
+    };
+    let writes = async {
+        while !is_done.get() {
+            count().await;
+        }
+    };
+    tokio::join!(changes, writes);
+    for _ in 0..40 {
+        count().await;
+    }
+
+    for (number, version) in versions.iter().enumerate() {
+        let row = jobs.get("counter").revision(*version).await.unwrap().unwrap();
+        assert_eq!(row.value, number.to_string());
+    }
+    compare(&cluster).await;
 }
 
 /// Restarts the nodes one by one with `program`. The node at index `killed` gets no clean stop.

@@ -8,10 +8,10 @@ use api::{CollectionId, RowKind, ShardId, Verdict};
 use super::*;
 use crate::data::moves::Stage;
 use crate::data::tests::cluster::{Cluster, delete};
+use crate::format::change::COPIED_BYTES_MAX;
 use crate::format::key::Partition;
-use crate::format::system_rows::COPIED_BYTES_MAX;
 
-fn stored(view: &View, shard: u16, collection: u32) -> [u64; 7] {
+pub(super) fn stored(view: &View, shard: u16, collection: u32) -> [u64; 7] {
     let count = |kind| view.shard_counts(ShardId(shard), CollectionId(collection).with_kind(kind));
     RowKind::ALL.map(|kind| count(kind).unwrap().rows)
 }

@@ -7,6 +7,7 @@ use api::action::{Action, LeaseOp, Maintenance};
 use api::limits::REPLAY_RESULT_BYTES_MAX;
 use api::outcome::Value;
 use api::query::{QueryError, Read, ReadOutput};
+use api::replay::PayloadFormat::{Chaining, KeepingIds};
 use api::row::{KeyRange, LeaseId, Lifetime};
 use api::txn::{
     Compare, Keep, Operand, Push, RangeRead, Relation, Txn, TxnOp, TxnOutcome, TxnResults,
@@ -21,10 +22,11 @@ use rand::{RngExt, SeedableRng};
 use super::model::{Model, aged};
 use super::{EXPIRE, START_HISTORY, STOP_HISTORY, describe, elapse, grant, lease, leased};
 use super::{put, query, watch};
+use crate::data::history::CHAINED_BYTES_MAX;
 use crate::data::tests::cluster::{Cluster, SHARDS, append, delete, first};
+use crate::format::change::COPIED_BYTES_MAX;
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
-use crate::format::system_rows::COPIED_BYTES_MAX;
 use crate::read::view::View;
 
 /// Some keys are prefixes of others, or end at the boundary of an undo key's group.
@@ -96,7 +98,10 @@ impl Run {
         let operation = match self.below(5) {
             0 => append(self.key()),
             1 => Operation::Increment { key: self.key(), by: 3 },
-            2 if self.flip() => put(self.key(), "x".repeat(COPIED_BYTES_MAX + 1)),
+            2 if self.flip() => {
+                let bytes = if self.flip() { COPIED_BYTES_MAX + 1 } else { CHAINED_BYTES_MAX };
+                put(self.key(), "x".repeat(bytes))
+            }
             _ => put(self.key(), self.below(4).to_string()),
         };
         let lifetime = match self.below(4) {
@@ -224,6 +229,10 @@ impl Run {
         if Command::decode(command.encode()).is_err() {
             return assert!(matches!(action, Action::Txn(_)), "only a transaction can be invalid");
         }
+        // Leaders learn of the end of an upgrade at different times, so the formats alternate.
+        let format = if self.below(4) == 0 { KeepingIds } else { Chaining };
+        self.cluster.group(self.cluster.owner(shard)).format = format;
+
         let Some(view) = self.view(part) else {
             let result = self.cluster.send(&command);
             self.seen.insert("frozen".into());
