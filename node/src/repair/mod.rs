@@ -35,7 +35,7 @@ use raft::group::Leadership;
 use raft::group::reader::ROUND_TRIPS;
 use raft::group::time::UNKNOWN_MS;
 use raft::group::view::Cluster;
-use raft::request::forward;
+use raft::request::{ForwardStreams, forward};
 
 /// The pause before a repair that found no source or no majority tries again.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -53,8 +53,10 @@ async fn works_without_this_node(cluster: &Cluster, gid: GroupId) -> bool {
 
     // A closed replica does not learn who leads, so it tries all nodes. The others do not forward.
     let leadership = watch::Sender::new(Leadership::default());
+    let streams = ForwardStreams::default();
     let proposals = cluster.view().holders(gid).into_iter().map(|node| {
-        forward::propose(cluster, gid, node, leadership.subscribe(), vec![probe(gid)], deadline)
+        let commands = vec![probe(gid)];
+        forward::propose(cluster, &streams, (gid, node), leadership.subscribe(), commands, deadline)
     });
 
     let results = join_all(proposals).await;

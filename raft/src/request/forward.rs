@@ -5,14 +5,13 @@
 //! outcome of a call that was sent but got no response is unknown.
 
 use std::future::Future;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
 use api::wire::peer;
 use api::wire::peer::request_client::RequestClient;
@@ -23,10 +22,9 @@ use crate::group::Leadership;
 use crate::group::read_index::ReadIndex;
 use crate::group::reader::ROUND_TRIPS;
 use crate::group::view::Cluster;
-use crate::group::writer::are_renewals;
 use crate::request::confirmations::Confirmations;
 use crate::request::query::{self, Query, Reply};
-use crate::request::reply_limit;
+use crate::request::{ForwardStreams, reply_limit};
 use crate::transport::peers::MESSAGE_BYTES_MAX;
 
 /// How long a read round may take on the leader before the reader retries, plus its round trips.
@@ -34,27 +32,21 @@ const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends the commands to the leader to be proposed.
 pub async fn propose(
-    cluster: impl Deref<Target = Cluster>,
-    group: GroupId,
-    leader: NodeId,
+    cluster: &Cluster,
+    streams: &ForwardStreams,
+    (group, leader): (GroupId, NodeId),
     leadership: watch::Receiver<Leadership>,
     commands: Vec<Bytes>,
     deadline: Instant,
 ) -> Result<Vec<CommandResult>, Unavailable> {
     let Some(peer) = cluster.peer(leader) else { return Err(Unavailable::NoLeader { group }) };
-    // Renewals are small, and must not wait for the bytes of other batches.
-    let channel = if are_renewals(&commands) { &peer.control } else { &peer.request };
-    let mut client = RequestClient::new(channel.clone())
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-
     let timeout = deadline.saturating_duration_since(Instant::now());
     let request = peer::ProposeRequest {
         route: Some(cluster.route(group, leader)),
         commands,
         timeout_ms: millis(timeout),
     };
-    let call = client.propose(request);
+    let call = streams.call(&peer, cluster.topology().cluster_version, request);
     let response = attempt(group, leader, leadership, timeout, call).await?;
 
     match response.result {
@@ -81,10 +73,10 @@ pub async fn read_index(
 ) -> Result<ReadIndex, Unavailable> {
     let timeout = READ_ROUND_TIMEOUT + ROUND_TRIPS * cluster.round_trip();
     let call = async {
-        Ok(Response::new(match confirmations.confirm_with(leader).await {
+        Ok(match confirmations.confirm_with(leader).await {
             Some(read) => Ok(read),
             None => join_round(&cluster, group, leader, timeout).await,
-        }))
+        })
     };
     let result = attempt(group, leader, leadership, timeout, call).await;
     result.unwrap_or(Err(Unavailable::NoLeader { group }))
@@ -155,14 +147,14 @@ async fn attempt<T>(
     leader: NodeId,
     mut leadership: watch::Receiver<Leadership>,
     timeout: Duration,
-    call: impl Future<Output = Result<Response<T>, Status>>,
+    call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Unavailable> {
     let unknown = Unavailable::Unknown { group, waited: timeout };
     let deposed = leadership.wait_for(|now| now.leader.is_some_and(|other| other != leader));
     tokio::select! {
         biased;
         result = call => match result {
-            Ok(response) => Ok(response.into_inner()),
+            Ok(response) => Ok(response),
             Err(status) if was_not_sent(&status) => Err(Unavailable::NoLeader { group }),
             Err(status) => {
                 tracing::debug!(%group, %leader, %status, "a forwarded call got no response");

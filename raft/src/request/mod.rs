@@ -11,6 +11,7 @@ mod attempts;
 pub mod confirmations;
 pub mod cursor;
 pub mod forward;
+mod forward_streams;
 mod local_node;
 pub mod lookup;
 pub(crate) mod proposer;
@@ -26,9 +27,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::stream::BoxStream;
-use tonic::{Request, Response, Status};
+use futures::{StreamExt, TryStreamExt};
+use tonic::{Request, Response, Status, Streaming};
 
 use api::codec::Malformed;
 use api::limits::{
@@ -41,9 +42,12 @@ use api::wire::peer::request_server;
 use api::{Command, CommandResults, GroupId, MetaCommand, NodeId};
 use state::membership::encode_log_id;
 
+use crate::group::Group;
+use crate::group::registry::peer_name;
 use crate::group::writer::Origin;
 use crate::request::query::Query;
 
+pub use forward_streams::ForwardStreams;
 pub use local_node::{LocalNode, Reads};
 
 /// A call that a node makes on its own behalf.
@@ -61,17 +65,23 @@ impl<N: LocalNode> request_server::Request for RequestService<N> {
         &self,
         request: Request<peer::ProposeRequest>,
     ) -> Result<Response<peer::ProposeResponse>, Status> {
-        use peer::propose_response::Result as Outcome;
         let group = self.0.groups().group(&request, |message| message.route.as_ref())?;
-        let message = request.into_inner();
-        // Like any malformed message, an invalid batch is rejected before it is proposed.
-        admit(group.gid, &message.commands).map_err(Status::failed_precondition)?;
-        let timeout = timeout(message.timeout_ms);
-        let result = match group.writer.write(message.commands, Origin::Peer, timeout).await {
-            Ok(results) => Outcome::Answers(CommandResults(results).encode()),
-            Err(error) => Outcome::Refused((&error).into()),
-        };
-        Ok(Response::new(peer::ProposeResponse { result: Some(result) }))
+        propose(&group, request.into_inner()).await.map(Response::new)
+    }
+
+    type ForwardStream = BoxStream<'static, Result<peer::ProposeResponse, Status>>;
+
+    async fn forward(
+        &self,
+        request: Request<Streaming<peer::ProposeRequest>>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        let name = peer_name(&request)?;
+        let node = Arc::clone(&self.0);
+        let responses = request.into_inner().and_then(move |batch| {
+            let group = node.groups().group_of(batch.route.as_ref(), &name);
+            async move { propose(&*group?, batch).await }
+        });
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn read_index(
@@ -119,6 +129,23 @@ impl<N: LocalNode> request_server::Request for RequestService<N> {
         let group = self.0.groups().group(&request, |route| Some(route))?;
         Ok(Response::new(remote::updates(Arc::clone(&self.0), &group).map(Ok).boxed()))
     }
+}
+
+/// Proposes a forwarded batch, and waits for its results.
+async fn propose(
+    group: &Group,
+    batch: peer::ProposeRequest,
+) -> Result<peer::ProposeResponse, Status> {
+    use peer::propose_response::Result as Outcome;
+    // Like any malformed message, an invalid batch is rejected before it is proposed.
+    admit(group.gid, &batch.commands).map_err(Status::failed_precondition)?;
+
+    let timeout = timeout(batch.timeout_ms);
+    let result = match group.writer.write(batch.commands, Origin::Peer, timeout).await {
+        Ok(results) => Outcome::Answers(CommandResults(results).encode()),
+        Err(error) => Outcome::Refused((&error).into()),
+    };
+    Ok(peer::ProposeResponse { result: Some(result) })
 }
 
 /// Validates forwarded commands before they enter the log. An entry that replicas cannot decode or

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use api::{Command, CommandResult, Content, GroupId, MetaCommand, NodeId, Unavailable};
 
 use super::confirmations::Confirmations;
-use super::forward;
+use super::{ForwardStreams, forward};
 use crate::group::Shared;
 use crate::group::read_index::ReadIndex;
 use crate::group::reader::Confirm;
@@ -26,6 +26,7 @@ const CONFIRMED_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Proposer {
     group: Arc<Shared>,
     confirmations: Arc<Confirmations>,
+    streams: Arc<ForwardStreams>,
 }
 
 type BatchFuture = BoxFuture<'static, Result<Vec<CommandResult>, Unavailable>>;
@@ -40,7 +41,8 @@ impl Proposer {
     pub(crate) fn new(group: Arc<Shared>) -> Self {
         let cluster = Arc::clone(&group.cluster);
         let log = group.log.clone();
-        Self { confirmations: Arc::new(Confirmations::new(group.gid, cluster, log)), group }
+        let confirmations = Arc::new(Confirmations::new(group.gid, cluster, log));
+        Self { group, confirmations, streams: Arc::default() }
     }
 
     fn target(&self, may_forward: bool) -> Result<ProposalTarget, Unavailable> {
@@ -110,14 +112,13 @@ impl Propose for Proposer {
             }
             Ok(ProposalTarget::There(leader)) => {
                 self.group.forwarded.add_many(commands.len() as u64);
-                self.unless_at_fault(Box::pin(forward::propose(
-                    Arc::clone(&self.group.cluster),
-                    group,
-                    leader,
-                    self.group.leadership.clone(),
-                    commands,
-                    deadline,
-                )))
+                let cluster = Arc::clone(&self.group.cluster);
+                let streams = Arc::clone(&self.streams);
+                let leadership = self.group.leadership.clone();
+                self.unless_at_fault(Box::pin(async move {
+                    let to = (group, leader);
+                    forward::propose(&cluster, &streams, to, leadership, commands, deadline).await
+                }))
             }
         }
     }

@@ -24,10 +24,9 @@ use crate::group::time::GroupTime;
 use crate::group::view::{Cluster, View};
 use crate::group::writer::{Propose, Writer};
 use crate::group::{Group, Leadership};
-use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
-use crate::request::forward;
 use crate::request::query::{Query, Reply};
+use crate::request::{ForwardStreams, LocalNode, forward};
 use crate::transport::BoxFuture;
 
 /// How often a voter sends an update, with the group's time, while the leader does not change.
@@ -44,7 +43,12 @@ const STALE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// replica serves requests.
 pub async fn follow(cluster: Arc<Cluster>, gid: GroupId) {
     let (leaders, leadership) = watch::channel(Leadership::default());
-    let path = Path { gid, cluster: Arc::clone(&cluster), leadership: leadership.clone() };
+    let path = Path {
+        gid,
+        cluster: Arc::clone(&cluster),
+        leadership: leadership.clone(),
+        streams: Arc::default(),
+    };
     let remote = Arc::new(Remote {
         gid,
         leadership,
@@ -201,6 +205,7 @@ struct Path {
     gid: GroupId,
     cluster: Arc<Cluster>,
     leadership: watch::Receiver<Leadership>,
+    streams: Arc<ForwardStreams>,
 }
 
 impl Propose for Path {
@@ -213,10 +218,12 @@ impl Propose for Path {
         let cluster = Arc::clone(&self.cluster);
         let group = self.gid;
         let leadership = self.leadership.clone();
+        let streams = Arc::clone(&self.streams);
         Box::pin(async move {
             cluster.view().standing.check_remote(group)?;
             let leader = leadership.borrow().leader.ok_or(Unavailable::NoLeader { group })?;
-            forward::propose(cluster, group, leader, leadership, commands, deadline).await
+            forward::propose(&cluster, &streams, (group, leader), leadership, commands, deadline)
+                .await
         })
     }
 
