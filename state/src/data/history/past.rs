@@ -191,7 +191,11 @@ impl<'t> PartitionReader<'t> {
             let change = self.get(RowKind::Change, &chained_key(row.version, key))?;
             let link = change.and_then(|change| Link::split(change.value));
             let (link, _) = link.ok_or_else(|| self.corrupt("HISTORY-1: a row has no change"))?;
-            if (row.version, link.operation) < point {
+
+            // No iterator counts these lookups.
+            let is_interrupted =
+                self.interrupt.is_some_and(|interrupt| !interrupt.allows_row(link.replaced.len()));
+            if is_interrupted || (row.version, link.operation) < point {
                 break;
             }
             found = self.open_replaced(key, link.replaced)?;
