@@ -108,20 +108,6 @@ impl<'a, 't> Mutation<'a, 't> {
         Ok((reader.slot(lookup)?, inspected))
     }
 
-    /// Deletes the row under `key`, if there is one, and returns whether there was.
-    pub(super) fn delete_key(
-        &mut self,
-        key: &[u8],
-        cause: Cause,
-        operation: u16,
-    ) -> Result<bool, Fault> {
-        let (slot, ()) = self.find(key, |_| ())?;
-        if slot.old.is_some() {
-            self.edit(&slot, &Edit::Delete(cause), operation)?;
-        }
-        Ok(slot.old.is_some())
-    }
-
     /// Deletes many rows without holding all their keys. `next_slice` returns the first
     /// [`SLICE_ROWS`] keys that remain.
     pub(super) fn delete_all(
@@ -133,9 +119,11 @@ impl<'a, 't> Mutation<'a, 't> {
         loop {
             let keys = next_slice(self.reader())?;
             for key in &keys {
-                if !self.delete_key(key, cause, operation)? {
+                let (slot, ()) = self.find(key, |_| ())?;
+                if slot.old.is_none() {
                     return Err(self.reader().corrupt("a listed row is missing"));
                 }
+                self.edit(&slot, &Edit::Delete(cause), operation)?;
             }
             if keys.len() < SLICE_ROWS {
                 return Ok(());

@@ -11,7 +11,7 @@
 mod push;
 pub(crate) mod results;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::limits::{TXN_CHANGED_BYTES_MAX, TXN_ROWS_MAX};
 use api::row::{KeyRange, LeaseId, Lifetime, Lineage};
@@ -45,8 +45,10 @@ impl From<Fault> for Stop {
 
 /// A change that a transaction will make.
 enum Change {
-    /// No other operation changes this key, so its slot stays valid.
-    Write(Slot, Edit),
+    /// No earlier operation changes this key, so its slot stays valid.
+    Edit(Slot, Edit),
+    /// A delete of a key that has no row by then.
+    Skip(Bytes),
     /// No write of the transaction is in this range, so its keys can be listed as they are deleted.
     Delete(KeyRange),
 }
@@ -63,6 +65,10 @@ pub(crate) struct Planner<'t> {
     next_operation: u16,
     /// The keys that pushes create, with their numbers.
     pushed: BTreeMap<Bytes, u64>,
+    /// The rows that single deletes remove.
+    deleted_keys: BTreeSet<Bytes>,
+    /// Whether a range is deleted, after which a lookup no longer shows which rows remain.
+    deletes_range: bool,
     bindings: Bindings,
     /// The last lookup of a compare. Most transactions write what they compare.
     last_lookup: Option<Lookup<'t>>,
@@ -92,22 +98,16 @@ impl Mutation<'_, '_> {
 
         for (change, operation) in edits {
             match change {
-                Change::Write(slot, edit) => self.edit(&slot, &edit, operation).map(drop)?,
-                Change::Delete(range) => self.delete_range(&range, operation)?,
+                Change::Edit(slot, edit) => self.edit(&slot, &edit, operation).map(drop)?,
+                Change::Skip(_) => {}
+                Change::Delete(range) => self.delete_all(Cause::Client, operation, |reader| {
+                    let slice = reader.user_rows(&range)?.take(SLICE_ROWS);
+                    slice.map(|found| Ok(found?.0.to_vec())).collect()
+                })?,
             }
         }
         let changed = self.finish()?;
         Ok(TxnOutcome { revision: self.revision(), changed, branches }.into())
-    }
-
-    fn delete_range(&mut self, range: &KeyRange, operation: u16) -> Result<(), Fault> {
-        if let Some(key) = range.as_key() {
-            return self.delete_key(key, Cause::Client, operation).map(drop);
-        }
-        self.delete_all(Cause::Client, operation, |reader| {
-            let slice = reader.user_rows(range)?.take(SLICE_ROWS);
-            slice.map(|found| Ok(found?.0.to_vec())).collect()
-        })
     }
 }
 
@@ -121,6 +121,8 @@ impl<'t> Planner<'t> {
             edits: Vec::new(),
             next_operation: 0,
             pushed: BTreeMap::new(),
+            deleted_keys: BTreeSet::new(),
+            deletes_range: false,
             bindings: Bindings::default(),
             last_lookup: None,
             rows: 0,
@@ -235,25 +237,38 @@ impl<'t> Planner<'t> {
         let bound = self.bindings.add(self.reader, key, before, &new)?;
         bound.map_err(|verdict| Stop::Rejected(verdict, new.lease.map_or(0, LeaseId::get)))?;
 
-        let change = Change::Write(self.reader.slot(lookup)?, Edit::Put(new));
+        let change = Change::Edit(self.reader.slot(lookup)?, Edit::Put(new));
         self.edits.push((change, self.next_operation));
         Ok(())
     }
 
     fn delete(&mut self, range: &KeyRange) -> Result<(), Stop> {
-        if let Some(key) = range.as_key() {
-            if let Some(row) = self.look_up(key)? {
-                self.charge(row.counted_bytes(key))?;
-            }
-        } else {
-            for found in self.reader.user_rows(range)? {
-                let (key, row) = found?;
-                self.charge(row.counted_bytes(key))?;
-            }
-        }
-
-        self.edits.push((Change::Delete(range.clone()), self.next_operation));
+        let change = match range.as_key() {
+            Some(key) if !self.deletes_range => self.delete_key(key)?,
+            _ => self.delete_range(range)?,
+        };
+        self.edits.push((change, self.next_operation));
         Ok(())
+    }
+
+    fn delete_key(&mut self, key: &Bytes) -> Result<Change, Stop> {
+        let lookup = self.take_lookup(key)?;
+        let Some(row) = lookup.row() else { return Ok(Change::Skip(key.clone())) };
+        self.charge(row.counted_bytes(key))?;
+
+        if !self.deleted_keys.insert(key.clone()) {
+            return Ok(Change::Skip(key.clone()));
+        }
+        Ok(Change::Edit(self.reader.slot(lookup)?, Edit::Delete(Cause::Client)))
+    }
+
+    fn delete_range(&mut self, range: &KeyRange) -> Result<Change, Stop> {
+        for found in self.reader.user_rows(range)? {
+            let (key, row) = found?;
+            self.charge(row.counted_bytes(key))?;
+        }
+        self.deletes_range = true;
+        Ok(Change::Delete(range.clone()))
     }
 
     /// Counts one row towards the limits of a transaction.

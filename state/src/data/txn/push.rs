@@ -56,7 +56,8 @@ impl Planner<'_> {
 
         let mut created = BTreeSet::new();
         let conflicts = self.edits.iter().filter_map(|(change, _)| match change {
-            Change::Write(slot, _) => {
+            Change::Skip(key) => self.pushed.get(key),
+            Change::Edit(slot, _) => {
                 self.pushed.get(slot.key()).filter(|_| !created.insert(slot.key()))
             }
             Change::Delete(range) => {

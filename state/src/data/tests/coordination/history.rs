@@ -360,6 +360,27 @@ fn a_transaction_does_not_check_its_rows_for_expiry_while_none_is_due() {
 }
 
 #[test]
+fn a_transaction_looks_up_each_key_once_and_deletes_it_once() {
+    let mut group = Harness::serving(&[0]);
+    group.format = api::replay::PayloadFormat::Chaining;
+    let puts = || txn((0..100).map(|it| write_op(put(vec![it], ""), Lifetime::Forever)));
+    let remove = |range| TxnOp::Delete { range, previous: false };
+    let remove_key = |key: u8| remove(KeyRange::key(vec![key].into()));
+    group.act(puts());
+
+    assert!(rows_opened(|| drop(group.act(puts()))) < 110);
+    // The undo row reads it again.
+    assert!(rows_opened(|| drop(group.act(txn((0..90).map(remove_key))))) < 190);
+
+    let rest = KeyRange { start: vec![90].into(), end: Some(vec![95].into()) };
+    let after = group.revision();
+    group.act(txn([remove_key(90), remove_key(90), remove(rest), remove_key(91), remove_key(99)]));
+    let deleted = group.events(after).unwrap().into_iter().map(|event| event.row.key[0]);
+    assert_eq!(Vec::from_iter(deleted), [90, 91, 92, 93, 94, 99]);
+    group.assert_reproducible();
+}
+
+#[test]
 fn a_long_history_does_not_put_a_small_busy_collection_into_the_memtable() {
     let mut group = Harness::serving(&[0]);
     let keys = |count| (0..count).rev().map(|key: u8| vec![key]);
