@@ -91,8 +91,12 @@ async fn system_rows_and_the_longest_keys_are_shown_verified_and_read_by_debian_
     let cluster = Cluster::start_with(Options::default().nodes(1)).await;
     Written::to(&cluster).await;
     // So few of these keys fit on a page that they also reach the branch pages.
-    for n in (0..KEYS).chain(0..KEYS) {
-        ok(&cluster, "PUT", &format!("/v1/kv/jobs/{n:k>KEY_BYTES_MAX$}"), "v").await;
+    for n in 0..KEYS {
+        let path = format!("/v1/kv/jobs/{n:k>KEY_BYTES_MAX$}");
+        // Only the delete has an undo row.
+        for (method, body) in [("PUT", "v"), ("DELETE", ""), ("PUT", "v")] {
+            ok(&cluster, method, &path, body).await;
+        }
     }
     let node = cluster.node(0);
     node.terminate();
@@ -118,7 +122,7 @@ async fn system_rows_and_the_longest_keys_are_shown_verified_and_read_by_debian_
     // every eight bytes of the user key.
     let dumps = debian_tools_read(node);
     let undo = ("6b".repeat(8) + "08").repeat(KEY_BYTES_MAX / 8 - 1);
-    assert_eq!(dumps.lines().filter(|line| line.contains(&undo)).count(), 2 * KEYS);
+    assert_eq!(dumps.lines().filter(|line| line.contains(&undo)).count(), KEYS);
 }
 
 /// Runs Debian's lmdb-utils, which `cargo xtask setup` installs, and returns all their output.
