@@ -41,6 +41,8 @@ pub(crate) struct Health {
     pub(super) processes: BTreeMap<NodeId, u64>,
     /// The reachable nodes that are not slow, stalled or nearly full.
     pub(super) fit_to_lead: BTreeSet<NodeId>,
+    /// The nodes that have recently been too slow to lead.
+    pub(super) slow: BTreeSet<NodeId>,
 }
 
 impl Health {
@@ -79,6 +81,9 @@ impl Health {
 
             health.record_outage(topology, id, peer.contact.silence(member.incarnation));
         }
+
+        let is_slow = |id: &NodeId| cluster.candidate(&node.space, *id).avoids_leading;
+        health.slow = topology.active().filter(is_slow).collect();
 
         let failing = topology.members().filter_map(|(id, _)| Some((id, node.failing_for(id)?)));
         health.record_failing(topology, failing.collect());

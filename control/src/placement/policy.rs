@@ -19,22 +19,22 @@
 //! * ZONE-4: without zones, the rules for zones move no replica or leader, so an upgrade moves no
 //!   data.
 
+mod forecast;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::topology::{
-    GroupState, Move, Phase, Placement, ReplicaRecord, State, Topology, TopologyChange, VOTERS_MIN,
-};
+use api::topology::{GroupState, Move, Phase, Placement, State, Topology, VOTERS_MIN};
 use api::{GroupId, NodeId, majority};
 
+pub(super) use self::forecast::forecast;
+#[cfg(test)]
+pub(super) use self::forecast::reports;
 use super::health::Health;
 use super::layout::{Layout, Site, zone_cap};
 
 /// A new replica needs this multiple of its state's size, because a snapshot is stored beside it.
 const SPACE_FACTOR: u64 = 2;
-
-/// A bound on the rounds of a forecast, far above what one needs.
-const ROUNDS_MAX: usize = 64;
 
 /// Represents any data group, because the same nodes may hold all of them.
 const DATA: GroupId = GroupId(1);
@@ -133,6 +133,14 @@ fn spread<'a>(choices: &'a [Choice<'a>], swaps: &mut Swaps) -> Option<(&'a Choic
             }
             let to = *hosts.get(swap.to)?;
             let gain = Gain { load: loads.get(swap.from)? - loads.get(swap.to)? - 1, ..swap.bound };
+
+            // A node that has lost its replicas for a slow disk looks sound while it is idle. An
+            // even load is no reason to take a replica from a sound node for it (HEAL-6).
+            let is_only_for_load = gain.zone == 0 && gain.machine == 0;
+            if is_only_for_load && health.slow.contains(&to) {
+                continue;
+            }
+
             if gain > most && choice.can_take(to) {
                 most = gain;
                 best = Some((choice, to));
@@ -167,88 +175,6 @@ pub(crate) fn initial_voters(
     let voters: BTreeSet<_> =
         layout.choose(nodes, count, zone_cap(count), rank).into_iter().collect();
     majority::agrees(std::slice::from_ref(&voters), is_fit).then_some(voters)
-}
-
-/// Predicts the topology that the policy converges to, assuming that the nodes' health does not
-/// change and that all groups have a majority.
-///
-/// Every status request calls this, so each round advances all groups to keep it cheap.
-pub(super) fn forecast(topology: &Topology, health: &Health) -> Topology {
-    let mut future = with_reported_zones(topology, health);
-    let layout = Layout::new(&future, health);
-    future.groups.values_mut().for_each(|group| group.state = group.state.max(GroupState::Active));
-
-    for _ in 0..ROUNDS_MAX {
-        let version = future.version;
-        let mut loaded = loads(&future);
-        for &group in topology.groups.keys().rev() {
-            let choice = Choice::new(&future, health, &layout, &loaded, group);
-            if let Some(step) = choice.and_then(|choice| choice.step()) {
-                future.apply(&TopologyChange::Place(step));
-                loaded = loads(&future);
-            }
-        }
-
-        for report in reports(&future, health) {
-            future.apply(&report);
-        }
-
-        if future.version == version {
-            let mut swaps = Swaps::new();
-            while spread_at_once(&mut future, health, &layout, &mut swaps).is_some() {}
-        }
-        if future.version == version {
-            break;
-        }
-    }
-    future
-}
-
-/// Moves one replica in a single update, with the same result as `spread` and the steps after it.
-fn spread_at_once(
-    future: &mut Topology,
-    health: &Health,
-    layout: &Layout,
-    swaps: &mut Swaps,
-) -> Option<()> {
-    let (group, to) = spread(&choices(future, health, layout, &loads(future)), swaps)
-        .map(|(choice, to)| (choice.group, to))?;
-    swaps.remove(&group);
-    future.version += 1;
-    let replica = ReplicaRecord { id: future.version, phase: Phase::Ready };
-    future.groups.get_mut(&group)?.replicas.insert(to, replica);
-
-    let loads = loads(future);
-    let choice = Choice::new(future, health, layout, &loads, group)?;
-    let chosen = choice.chosen();
-    let voters = choice.voters(&chosen);
-    let placement = future.groups.get_mut(&group)?;
-    placement.replicas.retain(|id, replica| chosen.contains(id) || replica.phase != Phase::Ready);
-    placement.settled_voters = voters.clone();
-    placement.voters = voters;
-    chosen.contains(&to).then_some(())
-}
-
-/// Predicts the reports that leaders and nodes will send to the meta group next.
-pub(super) fn reports(topology: &Topology, health: &Health) -> Vec<TopologyChange> {
-    let mut reports = Vec::new();
-    for (&group, placement) in &topology.groups {
-        if !placement.settled {
-            reports.push(TopologyChange::Settled { group, version: placement.version });
-        }
-        for (&node, replica) in placement.replicas.iter().filter(|(id, _)| health.works(**id)) {
-            let advance = |to| TopologyChange::Advance { group, node, id: replica.id, to };
-            match replica.phase {
-                Phase::Waiting => {
-                    reports.extend([Phase::Copying, Phase::Ready].map(Some).map(advance))
-                }
-                Phase::Copying => reports.push(advance(Some(Phase::Ready))),
-                Phase::Left => reports.push(advance(None)),
-                Phase::Ready | Phase::Leaving => {}
-            }
-        }
-    }
-    reports
 }
 
 /// Returns whether the node has a replica of a data group, or a vote in the meta group.

@@ -217,6 +217,28 @@ fn a_forecast_for_64_groups_makes_one_change_for_a_replica_that_is_spread() {
 }
 
 #[test]
+fn a_slow_node_gets_its_share_only_once_it_has_recovered() {
+    let mut model = Model::with_groups(3, 3, 4);
+    model.start(4);
+    model.health.slow = ids([4]);
+    model.converge();
+    assert_eq!(model.loads(), [4, 4, 4, 0]);
+
+    model.health.slow.clear();
+    model.converge();
+    assert_eq!(model.loads(), [3, 3, 3, 3]);
+}
+
+#[test]
+fn a_slow_node_still_takes_the_replicas_of_a_dead_one() {
+    let mut model = Model::with_groups(3, 3, 4);
+    model.start(4);
+    model.health.slow = ids([4]);
+    model.kill(1);
+    assert_eq!(model.converge(), "2 3 4");
+}
+
+#[test]
 fn leaders_are_spread_over_machines_by_the_fewest_transfers_and_stay_on_one_machine() {
     for groups in [1, 2, 7, 64] {
         let mut model = Model::with_groups(5, 5, groups);
