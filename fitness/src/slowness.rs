@@ -1,10 +1,10 @@
-//! Remembers that this node was too slow to lead, so that it avoids leading for a while.
+//! Remembers that this node was too slow for a group, so that it avoids leading for a while.
 
 use std::time::Duration;
 
 use crate::limits::{AVOIDED_MAX, AVOIDED_MIN};
 
-/// When this node last gave up a group that it led.
+/// When this node last gave up a group that it led, or was replaced in one.
 #[derive(Default)]
 pub(crate) struct Slowness {
     /// When it was at fault, or its disk was slow.

@@ -28,7 +28,7 @@ pub struct Standing {
     pub failing: Option<Stage>,
     /// What this node has failed to reach for the stall timeout.
     pub cut_off: Option<CutOff>,
-    /// Whether this node is at fault, or was recently too slow for a group that it led.
+    /// Whether this node is at fault, or was recently too slow to lead or to keep a replica.
     pub avoids_leading: bool,
     /// Whether it avoids leading because writes timed out.
     pub has_resigned: bool,

@@ -85,6 +85,7 @@ impl Fitness {
         let mut output = Output::default();
 
         self.groups.retain(|gid, _| input.groups.contains_key(gid));
+        let replicas_before = self.replicas();
         for (&gid, group) in &input.groups {
             let tracker = self.groups.entry(gid).or_default();
             tracker.sample(tick, gid, group, &mut self.slowness, &mut output.actions);
@@ -104,6 +105,11 @@ impl Fitness {
 
         self.permit.apply(tick, &self.groups, &mut self.readiness, &mut output);
 
+        // Without its replicas, a failing node has no work that would show its defect (HEAL-6).
+        if output.standing.failing.is_some() && self.replicas() < replicas_before {
+            self.slowness.record_fault(self.now);
+        }
+
         let Output { standing, report, .. } = &mut output;
         let is_condemned = |life: &Life| matches!(life, Life::Condemned(_));
         standing.avoids_leading = self.slowness.avoids_leading(self.now)
@@ -112,5 +118,9 @@ impl Fitness {
         standing.has_resigned = self.slowness.has_resigned(self.now);
         report.has_just_resigned = self.slowness.has_just_resigned(self.now);
         output
+    }
+
+    fn replicas(&self) -> usize {
+        self.groups.values().filter(|tracker| tracker.life != Life::Absent).count()
     }
 }

@@ -41,7 +41,7 @@ pub(crate) struct Health {
     pub(super) processes: BTreeMap<NodeId, u64>,
     /// The reachable nodes that are not slow, stalled or nearly full.
     pub(super) fit_to_lead: BTreeSet<NodeId>,
-    /// The nodes that have recently been too slow to lead.
+    /// The nodes that have recently been too slow to lead, or to keep their replicas.
     pub(super) slow: BTreeSet<NodeId>,
 }
 

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `nodes n1 n2 n3` | starts these nodes |
 //! | `group 1 n1 n2 n3` | forms a group with these voters, of which the first leads |
+//! | `replace 1 n3 n4` | moves a voter of group 1 from one node to another |
 //! | `run 10s`, `run 15m` | lets time pass, and prints each change with its time in this run |
 //! | `down n1`, `up n1` | kills or starts a node |
 //! | `hang n1` | its disk finishes no write |

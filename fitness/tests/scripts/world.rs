@@ -108,6 +108,11 @@ impl World {
                 let group = Group { voters, leader: node_id(names[0]), committed: 0, unled: 0 };
                 self.groups.insert(group_id(gid), group);
             }
+            ["replace", gid, old, new] => {
+                let [voters] = &mut self.groups.get_mut(&group_id(gid)).unwrap().voters;
+                voters.remove(&node_id(old));
+                voters.insert(node_id(new));
+            }
             ["block", one, other] => {
                 self.blocked.insert([one, other].map(node_id).into(), self.ticks);
             }
@@ -334,7 +339,8 @@ fn changes(id: NodeId, before: &Standing, now: &Standing) -> Vec<String> {
 
     // A fault implies the same, and is printed already.
     let avoids = |it: &Standing| {
-        it.avoids_leading && it.replicas.values().all(|life| *life == Life::Serving)
+        let is_usual = |life: &Life| matches!(life, Life::Serving | Life::Absent);
+        it.avoids_leading && it.replicas.values().all(is_usual)
     };
     if avoids(now) && !avoids(before) {
         changes.push(format!("n{id}: avoids leading"));
