@@ -69,6 +69,7 @@
 //! of each group's tail, the number of concurrent disk reads, and the purged entries that one
 //! commit deletes.
 
+mod checked;
 pub mod codec;
 mod fact;
 pub mod flushed;

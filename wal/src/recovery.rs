@@ -1,7 +1,8 @@
 //! Reads and checks a group's log when the group is opened.
 //!
 //! Every record is read, even after a clean shutdown, so that a gap or a flipped bit is found
-//! before the group votes. Purging after snapshots bounds how much there is to read.
+//! before the group votes. Most were [read already](crate::checked) when the store was opened.
+//! Purging after snapshots bounds how much there is to read.
 
 use std::fmt::Display;
 use std::marker::PhantomData;
@@ -73,16 +74,7 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
     /// Verifies and decodes a record of table `log`.
     pub(crate) fn entry(&self, key: &[u8], record: &[u8]) -> Result<C::Entry, Fault> {
         let index = self.index(key)?;
-        let body = record::unseal(key, record)
-            .map_err(|bad| self.corrupt(format!("entry {index}: {bad}")))?;
-        let entry = self
-            .codec
-            .decode_entry(Bytes::copy_from_slice(body))
-            .map_err(|malformed| self.corrupt(format!("entry {index}: {malformed}")))?;
-        if entry.index() != index {
-            return Err(self.corrupt(format!("entry {index} contains index {}", entry.index())));
-        }
-        Ok(entry)
+        decode_entry::<C>(self.codec, index, key, record).map_err(|what| self.corrupt(what))
     }
 
     fn index(&self, key: &[u8]) -> Result<u64, Fault> {
@@ -96,11 +88,10 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
     /// entry), the last log id and the sizes.
     fn walk(&self, begin: u64) -> Result<(u64, Option<LogIdOf<C>>, SizeIndex), Fault> {
         let mut first = begin;
-        let mut next = begin;
-        let mut last = None;
-        let mut sizes = SizeIndex::default();
+        let (mut last, mut sizes) = self.checked_from(begin)?;
+        let mut next = last.as_ref().map_or(begin, |last| last.index + 1);
 
-        let from = Key::entry(self.gid, begin);
+        let from = Key::entry(self.gid, next);
         let to = Key::entry(self.gid, u64::MAX);
         self.store.scan(Table::Log, &from, &to, &mut |key, record| {
             let index = self.index(key)?;
@@ -122,6 +113,27 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok((first, last, sizes))
+    }
+
+    /// Returns the last of the entries from `begin` on that are checked already, and their sizes.
+    fn checked_from(&self, begin: u64) -> Result<(Option<LogIdOf<C>>, SizeIndex), Fault> {
+        let none = || Ok((None, SizeIndex::default()));
+        let Some(mut run) = self.store.take_checked_run(self.gid) else { return none() };
+        let Ok(last) = self.codec.decode_log_id(run.last) else { return none() };
+        if !(run.first..=last.index).contains(&begin) {
+            return none();
+        }
+
+        // The journal may have replaced entries since. If the last one has kept its log id, so have
+        // all earlier ones, because Raft's logs match up to any entry that they share.
+        let key = Key::entry(self.gid, last.index);
+        let Some(record) = self.store.get(Table::Log, &key)? else { return none() };
+        if self.entry(key.as_slice(), &record)?.log_id() != last {
+            return none();
+        }
+
+        run.sizes.drop_before(begin);
+        Ok((Some(last), run.sizes))
     }
 
     /// Returns the purged entries that are still stored, because their deletion was interrupted.
@@ -188,4 +200,20 @@ impl<'s, C: RaftTypeConfig, K: Codec<C>> Records<'s, C, K> {
         }
         Ok(())
     }
+}
+
+/// Verifies and decodes the record of entry `index`. An `Err` describes the corruption.
+pub(crate) fn decode_entry<C: RaftTypeConfig>(
+    codec: &impl Codec<C>,
+    index: u64,
+    key: &[u8],
+    record: &[u8],
+) -> Result<C::Entry, String> {
+    let body = record::unseal(key, record).map_err(|bad| format!("entry {index}: {bad}"))?;
+    let entry = codec.decode_entry(Bytes::copy_from_slice(body));
+    let entry = entry.map_err(|malformed| format!("entry {index}: {malformed}"))?;
+    if entry.index() != index {
+        return Err(format!("entry {index} contains index {}", entry.index()));
+    }
+    Ok(entry)
 }

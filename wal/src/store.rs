@@ -16,11 +16,13 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
+use api::GroupId;
 use bytes::Bytes;
 use disk::{Fault, FileUsage};
 
 use crate::key::Key;
 
+pub use crate::checked::CheckedRun;
 pub use failing::{FailingStore, Failure};
 pub use lmdb::{JOURNAL_FILE, LmdbStore};
 pub use memory::MemoryStore;
@@ -96,6 +98,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Visits the records in an inclusive range of keys, in key order.
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault>;
+
+    /// Returns a group's entries that were verified when the store was opened, the first time.
+    fn take_checked_run(&self, _gid: GroupId) -> Option<CheckedRun> {
+        None
+    }
 
     /// Checks the structure of the data file, if there is one, without blocking writes.
     fn check_pages(&self) -> Result<(), Fault> {

@@ -17,7 +17,6 @@ use api::query::Read;
 use api::service::{Call, Consistency, EtcdSnapshot, RequestError};
 use api::wire::peer;
 use api::{GroupId, NodeId, Unavailable};
-use backup::FRAMES_WAIT_MAX;
 use raft::Target;
 use raft::group::access::Access;
 use raft::group::view::Cluster;
@@ -121,12 +120,8 @@ impl Control {
 
 impl Download {
     async fn next_blob(&mut self) -> Result<Option<Bytes>, RequestError> {
-        let started = Instant::now();
+        // No frame comes until all keys are sorted, which takes longer the larger the store is.
         while self.frames.is_empty() {
-            if started.elapsed() > FRAMES_WAIT_MAX {
-                let why = format!("the replica has sent no rows for {FRAMES_WAIT_MAX:?}");
-                return Err(RequestError::BackupFailed { why, retryable: true });
-            }
             self.frames = self.fetch().await?;
             self.offset += self.frames.len() as u64;
         }

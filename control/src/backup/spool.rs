@@ -10,7 +10,6 @@ pub(super) mod etcd;
 mod export;
 mod file;
 mod frames;
-mod sort;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,16 +4,17 @@ mod replacement;
 mod tools;
 
 use std::fs;
-use std::io::{self, Read};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use heed::{CompactionOption, Env, EnvFlags, EnvOpenOptions, WithoutTls};
-use nix::libc::EFAULT;
+use heed::{Env, EnvFlags, EnvOpenOptions, RoTxn, WithoutTls};
 
 use crate::device::DeviceFile;
 use crate::fault::{Fault, OrFault};
-use crate::pages::{self, Summary, Sweep};
+use crate::pages::{self, DamagedTable, Summary, Sweep, TableCheck};
 use crate::{file, preload, read};
 
 pub use replacement::Replacement;
@@ -34,11 +35,15 @@ const HEADROOM_DIVISOR: usize = 4;
 /// The largest page size of any supported machine. A map's size must be a multiple of it.
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
+/// How much of a copy is written at a time.
+const COPY_BUFFER_BYTES: usize = 1 << 20;
+
 /// An open LMDB environment. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Environment {
     heed: Env<WithoutTls>,
     path: PathBuf,
+    is_interrupted: Arc<AtomicBool>,
 }
 
 /// The size of a data file, and how much of it holds data.
@@ -108,22 +113,31 @@ impl Environment {
     /// The pages are checked first, which reads the whole file. Another process may be writing to
     /// a read-only environment, so that is checked after mapping, but before the first lookup.
     pub fn open(path: &Path, options: &Options) -> Result<Self, Fault> {
-        if options.sync != Sync::ReadOnly {
-            pages::complete_commit(path)?;
-            let data = path.join(DATA_FILE);
-            let _whole_or_new = preload::during(&data, || pages::check(&data))?;
-            // LMDB maps its lock file too, and initializes a new one.
-            let lock = path.join(LOCK_FILE);
-            if find_bad_sector(&lock, u64::MAX).is_some() {
-                file::remove_if_present(&lock)?;
-            }
-            return Self::map(path, options);
-        }
-        // LMDB must not map a file that is not a valid data file.
-        pages::check_start(&path.join(DATA_FILE))?;
-        let environment = Self::map(path, options)?;
+        let environment = if options.sync == Sync::ReadOnly {
+            // LMDB must not map a file that is not a valid data file.
+            pages::check_start(&path.join(DATA_FILE))?;
+            Self::map(path, options)?
+        } else {
+            Self::open_unchecked(path, options)?
+        };
         environment.check_cached_pages()?;
         Ok(environment)
+    }
+
+    /// Opens an environment that has no other writer, and checks only the list of its tables. The
+    /// caller may open those, but must then [check them](Self::check_tables) before anything else.
+    pub fn open_unchecked(path: &Path, options: &Options) -> Result<Self, Fault> {
+        if options.sync != Sync::ReadOnly {
+            pages::complete_commit(path)?;
+        }
+        pages::check_list_of_tables(&path.join(DATA_FILE))?;
+
+        // LMDB maps its lock file too, and initializes a new one.
+        let lock = path.join(LOCK_FILE);
+        if find_bad_sector(&lock, u64::MAX).is_some() {
+            file::remove_if_present(&lock)?;
+        }
+        Self::map(path, options)
     }
 
     /// Opens an environment whose pages the caller knows to be checked.
@@ -167,7 +181,7 @@ impl Environment {
         // the data directory is held by a `DirectoryLock`, and a data file is
         // replaced only by a rename, which leaves the mapped one as it is.
         let heed = unsafe { open.open(path) }.or_fault(crate::fault::OPEN_ENVIRONMENT, path)?;
-        Ok(Self { heed, path: path.to_owned() })
+        Ok(Self { heed, path: path.to_owned(), is_interrupted: Arc::default() })
     }
 
     /// Returns the underlying heed environment, for transactions and databases.
@@ -191,65 +205,69 @@ impl Environment {
         let pages = self.heed.info().last_page_number as u64 + 1;
         let committed_bytes = pages * u64::from(self.heed.stat().page_size);
 
-        let file = self.heed.try_clone_inner_file().or_fault("open data file", &self.path)?;
+        let file = self.data_file()?;
         if file.metadata().or_fault("stat data file", &self.path)?.len() > committed_bytes {
             file.set_len(committed_bytes).or_fault("trim data file", &self.path)?;
         }
         Ok(())
     }
 
-    /// Writes a compacted copy of the last commit to `to`, which may be a pipe. Like any read
-    /// transaction, the copy keeps freed pages from being reused until it ends.
-    pub fn copy_to(&self, to: &mut fs::File) -> Result<(), Fault> {
-        match self.heed.copy_to_file(to, CompactionOption::Enabled) {
-            // LMDB writes long values straight from the map, so the kernel reads their pages.
-            Err(heed::Error::Io(error)) if error.raw_os_error() == Some(EFAULT) => {
-                // The check reads the same pages, and finds a bad sector if there is one.
-                self.check_cached_pages()?;
-                Err(Fault::io("copy environment", &self.path, read::transport_error(error)))
-            }
-            copied => copied.or_fault("copy environment", &self.path),
-        }
-    }
-
-    /// Loads the file into the page cache, unless it exceeds the available memory. A full
-    /// scan then takes a tenth of the time that faulting the pages in one by one would take, so a
-    /// file with less data than that is not loaded.
-    pub fn read_ahead(&self) -> Result<(), Fault> {
-        let usage = self.usage()?;
-        if usage.used_bytes < usage.file_bytes / 10 {
-            return Ok(());
-        }
-        // A bad sector may be in a free page.
-        let _only_saves_time = preload::load(&self.path.join(DATA_FILE), || true);
-        Ok(())
+    /// Writes a compacted copy of the last commit to `to`. Calls `on_start` with the copy's length
+    /// once it is decided which commit that is. Like any read transaction, the copy keeps freed
+    /// pages from being reused until it ends.
+    pub fn copy_to(&self, to: &mut dyn Write, on_start: &mut dyn FnMut(u64)) -> Result<(), Fault> {
+        let file = self.data_file()?;
+        let path = self.path.join(DATA_FILE);
+        let begin = || self.begin_read();
+        let mut to = BufWriter::with_capacity(COPY_BUFFER_BYTES, to);
+        preload::during(&path, || pages::copy_pinned(&file, &path, begin, on_start, &mut to))
     }
 
     /// Checks the pages of the last commit, and that the device has them, concurrently with
     /// writers. Like any read transaction, the check keeps freed pages from being reused meanwhile.
     pub fn check_pages(&self) -> Result<Summary, Fault> {
-        self.check_swept_pages(&Sweep::whole(&self.path.join(DATA_FILE))?)
-    }
-
-    /// Like [`Self::check_pages`], for a caller that has swept the data file at its own pace.
-    pub fn check_swept_pages(&self, sweep: &Sweep) -> Result<Summary, Fault> {
-        self.check_pinned(Some(sweep))
+        let sweep = Sweep::whole(&self.path.join(DATA_FILE))?;
+        let (_, summary) = self.check_tables(Some(&sweep), || self.begin_read(), |_, _| Ok(()))?;
+        Ok(summary)
     }
 
     /// Like [`Self::check_pages`], but trusts the page cache.
     pub fn check_cached_pages(&self) -> Result<Summary, Fault> {
-        self.check_pinned(None)
+        let (_, summary) = self.check_tables(None, || self.begin_read(), |_, _| Ok(()))?;
+        Ok(summary)
     }
 
-    fn check_pinned(&self, sweep: Option<&Sweep>) -> Result<Summary, Fault> {
-        let begin = || {
-            let txn = self.heed.read_txn().or_fault("begin read", &self.path)?;
-            let number = txn.id() as u64;
-            Ok((txn, number))
-        };
-        // The path may name a replacement by now.
-        let file = self.heed.try_clone_inner_file().or_fault("open data file", &self.path)?;
-        pages::check_pinned(&file, &self.path.join(DATA_FILE), sweep, begin)
+    /// Checks the pages of the last commit, and lets `read` verify rows in the same pass. With a
+    /// `sweep` of the data file, it also checks that the device has the pages.
+    ///
+    /// `begin` opens a read transaction, and returns it with its id. It is returned still open.
+    pub fn check_tables<T>(
+        &self,
+        sweep: Option<&Sweep>,
+        begin: impl Fn() -> Result<(T, u64), Fault>,
+        read: impl FnOnce(&mut T, &mut TableCheck<'_>) -> Result<(), DamagedTable>,
+    ) -> Result<(T, Summary), Fault> {
+        let file = self.data_file()?;
+        let path = self.path.join(DATA_FILE);
+        let check = || pages::check_pinned(&file, &path, sweep, &self.is_interrupted, begin, read);
+        preload::during(&path, check)
+    }
+
+    /// Makes running and later checks fail, so that a long one does not keep the environment open.
+    pub fn interrupt_checks(&self) {
+        self.is_interrupted.store(true, Ordering::Relaxed);
+    }
+
+    /// Opens a read transaction, and returns it with its id.
+    pub fn begin_read(&self) -> Result<(RoTxn<'_, WithoutTls>, u64), Fault> {
+        let txn = self.heed.read_txn().or_fault("begin read", &self.path)?;
+        let id = txn.id() as u64;
+        Ok((txn, id))
+    }
+
+    /// Opens the file that is mapped. Its path may name a replacement by now.
+    pub(crate) fn data_file(&self) -> Result<fs::File, Fault> {
+        self.heed.try_clone_inner_file().or_fault("open data file", &self.path)
     }
 
     /// Returns the size of the pages that hold data, excluding free pages.
@@ -310,13 +328,32 @@ mod tests {
 
         let copy = dir.path().join("copy");
         fs::create_dir(&copy).unwrap();
-        environment.copy_to(&mut fs::File::create(copy.join(DATA_FILE)).unwrap()).unwrap();
+        let mut file = fs::File::create(copy.join(DATA_FILE)).unwrap();
+        environment.copy_to(&mut file, &mut |_| {}).unwrap();
         assert!(environment.close(Duration::from_secs(1)));
 
         let copied = Environment::open(&copy, &options(Sync::ReadOnly)).unwrap();
         let txn = copied.heed().read_txn().unwrap();
         let table = copied.heed().open_database::<Bytes, Bytes>(&txn, Some("t")).unwrap().unwrap();
         assert_eq!(table.get(&txn, b"key").unwrap(), Some(b"value".as_slice()));
+    }
+
+    #[test]
+    fn an_interrupted_check_ends_without_reporting_damage() {
+        let dir = tempfile::tempdir().unwrap();
+        let environment = Environment::open(dir.path(), &options(Sync::OnRequest)).unwrap();
+        let mut txn = environment.heed().write_txn().unwrap();
+        let table =
+            environment.heed().create_database::<Bytes, Bytes>(&mut txn, Some("t")).unwrap();
+        table.put(&mut txn, b"key", b"value").unwrap();
+        txn.commit().unwrap();
+
+        let interrupt = |_: &mut _, _: &mut TableCheck<'_>| {
+            environment.clone().interrupt_checks();
+            Ok(())
+        };
+        let checked = environment.check_tables(None, || environment.begin_read(), interrupt);
+        assert!(checked.is_err_and(|fault| !fault.is_corruption()));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Low-level storage: LMDB environments, crash-safe files and storage faults.
 //!
 //! * [`Environment`] is an open LMDB environment. Opening one, mapping a [`scratch`] file, and
-//!   calls in [`ReadAhead`], [`bus_error`], [`descriptors`] and [`malloc`] are the only `unsafe`
-//!   code in this crate.
+//!   calls in [`ReadAhead`], [`Prefetch`], [`bus_error`], [`descriptors`] and [`malloc`] are the
+//!   only `unsafe` code in this crate.
 //! * [`Fault`] records which operation failed on which path. It stops the process, and only a
 //!   [`read`] may be retried.
 //! * [`pages`] checks the structure of a data file before LMDB reads it.

@@ -6,9 +6,11 @@
 //! find every row that a scan finds. The contents of rows are covered by their own checksums.
 //!
 //! * [`check`] checks a file that has no writer.
-//! * [`check_pinned`] checks a file that may have a writer, as a read transaction sees it.
+//! * `check_pinned` checks a file that may have a writer, as a read transaction sees it.
 //! * With a [`Sweep`], a check also compares the page cache with the device.
-//! * [`CompactCopy`] reads a compacted copy while LMDB writes it.
+//! * With a [`TableCheck`], the caller verifies the rows in the same pass.
+//! * `copy_pinned` writes a compacted copy.
+//! * A [`LeafLoader`] has the disk load the leaves of many lookups at once.
 //! * [`complete_commit`] fixes a file after a failed write of its meta page.
 //! * [`salvage()`] saves the readable pairs of a file that fails the check.
 //!
@@ -26,7 +28,8 @@
 //!
 //! # Limits
 //!
-//! A check needs one bit of memory per page of the file, and one page per level of a tree.
+//! A check needs one bit of memory per page of the file, the children of one branch for each
+//! level of a tree, and the longest value.
 
 mod census;
 mod comparison;
@@ -34,30 +37,35 @@ mod copy;
 mod damage;
 mod field;
 mod free;
+mod leaves;
+mod lookahead;
 mod meta;
 mod page;
 mod salvage;
 mod source;
 mod sweep;
+mod tables;
 mod tree;
 mod unfinished;
 
 use std::fs::File;
+use std::io::Write;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
 use crate::fault::{Fault, OrFault};
-use census::Census;
 use comparison::Comparison;
-pub use copy::CompactCopy;
 use damage::Damage;
 use free::FreeList;
+pub use leaves::LeafLoader;
 use meta::{Meta, Metas};
 pub use salvage::{Gap, salvage};
 use source::Source;
 pub use sweep::Sweep;
-use tree::Leaves;
+pub use tables::{DamagedTable, TableCheck};
+pub use tree::VisitRow;
 pub use unfinished::complete_commit;
 
 const OPERATION: &str = "check data file";
@@ -85,6 +93,17 @@ pub fn check(path: &Path) -> Result<Option<Summary>, Fault> {
     check_without_writer(path, None)
 }
 
+/// Checks what LMDB needs to open the tables of a file without a writer, but none of their pages.
+pub(crate) fn check_list_of_tables(path: &Path) -> Result<(), Fault> {
+    let Some(file) = open_if_written(path)? else { return Ok(()) };
+    let checked = Metas::read(&file).and_then(|metas| {
+        let (newest, older) = metas.in_order()?;
+        let source = Source::new(&file, newest.page_bytes, None)?;
+        TableCheck::begin(&source, newest, &mut FreeList::new(newest, older)).map(drop)
+    });
+    checked.map_err(|damage| damage.into_fault(OPERATION, path))
+}
+
 /// Checks the file at `path`, which must have no writer, and compares it with the device.
 pub fn check_with_device(path: &Path) -> Result<(), Fault> {
     check_without_writer(path, Some(&Sweep::whole(path)?)).map(drop)
@@ -104,7 +123,8 @@ fn check_without_writer(path: &Path, sweep: Option<&Sweep>) -> Result<Option<Sum
     let checked = compared(&file, path, sweep, |comparison| {
         let metas = Metas::read(&file)?;
         let (newest, older) = metas.in_order()?;
-        let checked = check_trees(&file, newest, &mut FreeList::new(newest, older), comparison)?;
+        let source = Source::new(&file, newest.page_bytes, comparison)?;
+        let checked = check_trees(&source, newest, &mut FreeList::new(newest, older))?;
         checked.succession.map_err(|damage| unfinished::explain(&file, &metas, damage))?;
         Ok(checked.summary)
     });
@@ -138,7 +158,7 @@ pub fn free_offsets(path: &Path) -> Result<Vec<u64>, Fault> {
         let (newest, older) = metas.in_order()?;
         let mut free = FreeList::new(newest, older);
         free.pages = Some(Vec::new());
-        check_trees(&file, newest, &mut free, None)?;
+        check_trees(&Source::new(&file, newest.page_bytes, None)?, newest, &mut free)?;
         Ok(free.pages.into_iter().flatten().map(|page| page * newest.page_bytes as u64).collect())
     });
     listed.map_err(|damage| damage.into_fault(OPERATION, path))
@@ -161,23 +181,68 @@ pub fn check_start(path: &Path) -> Result<(), Fault> {
 }
 
 /// Checks `file`, named `path`, as a read transaction sees it. `begin` opens one and returns its
-/// number. The transaction protects its pages but not its meta page, which the second commit
-/// after it overwrites, so several attempts may be needed.
-pub fn check_pinned<T>(
+/// number. `read` may check some tables itself, before the check covers the others.
+pub(crate) fn check_pinned<T>(
     file: &File,
     path: &Path,
     sweep: Option<&Sweep>,
+    is_interrupted: &AtomicBool,
     begin: impl Fn() -> Result<(T, u64), Fault>,
-) -> Result<Summary, Fault> {
+    read: impl FnOnce(&mut T, &mut TableCheck<'_>) -> Result<(), DamagedTable>,
+) -> Result<(T, Summary), Fault> {
+    let Pinned { mut txn, transaction, metas } = pin(file, path, begin)?;
+    let summary = compared(file, path, sweep, |comparison| {
+        let (own, other) = metas.for_transaction(transaction)?;
+        let source = Source::new(file, own.page_bytes, comparison)?.until(is_interrupted);
+        let mut free = FreeList::new(own, other);
+        let mut tables = TableCheck::begin(&source, own, &mut free)?;
+        read(&mut txn, &mut tables).map_err(|DamagedTable(damage)| damage)?;
+        let summary = tables.finish()?;
+
+        // B4 can only be checked if no writer has changed the other meta page in the meantime.
+        if Metas::read(file).is_ok_and(|again| again == metas) {
+            free.finish().map_err(|damage| unfinished::explain(file, &metas, damage))?;
+        }
+        Ok(summary)
+    })?;
+    Ok((txn, summary))
+}
+
+/// Writes a compacted copy of `file`, as the read transaction that `begin` opens sees it. Calls
+/// `on_start` with the length of the copy once that transaction is open.
+pub(crate) fn copy_pinned<T>(
+    file: &File,
+    path: &Path,
+    begin: impl Fn() -> Result<(T, u64), Fault>,
+    on_start: &mut dyn FnMut(u64),
+    to: &mut dyn Write,
+) -> Result<(), Fault> {
+    let pinned = pin(file, path, begin)?;
+    let copied = pinned.metas.for_transaction(pinned.transaction).and_then(|(meta, _)| {
+        copy::write(&Source::new(file, meta.page_bytes, None)?, meta, on_start, to)
+    });
+    copied.map_err(|damage| damage.into_fault("copy environment", path))
+}
+
+/// An open read transaction, with the meta pages of its time.
+struct Pinned<T> {
+    txn: T,
+    transaction: u64,
+    metas: Metas,
+}
+
+/// A transaction protects its pages but not its meta page, which the second commit after it
+/// overwrites, so several attempts may be needed.
+fn pin<T>(
+    file: &File,
+    path: &Path,
+    begin: impl Fn() -> Result<(T, u64), Fault>,
+) -> Result<Pinned<T>, Fault> {
     let mut tries = 1;
     loop {
-        let (_pinned, transaction) = begin()?;
+        let (txn, transaction) = begin()?;
         match read_stable_metas(file, transaction) {
-            Ok(metas) => {
-                return compared(file, path, sweep, |comparison| {
-                    check_transaction(file, &metas, transaction, comparison)
-                });
-            }
+            Ok(metas) => return Ok(Pinned { txn, transaction, metas }),
             // A writer may have been changing the pages.
             Err(Damage::Page { .. } | Damage::File(_)) if tries < META_TRIES => tries += 1,
             Err(damage) => return Err(damage.into_fault(OPERATION, path)),
@@ -196,21 +261,6 @@ fn read_stable_metas(file: &File, transaction: u64) -> Result<Metas, Damage> {
     Ok(metas)
 }
 
-fn check_transaction(
-    file: &File,
-    metas: &Metas,
-    transaction: u64,
-    comparison: Option<&Comparison<'_>>,
-) -> Result<Summary, Damage> {
-    let (own, other) = metas.for_transaction(transaction)?;
-    let checked = check_trees(file, own, &mut FreeList::new(own, other), comparison)?;
-    // B4 can only be checked if no writer has changed the other meta page in the meantime.
-    if Metas::read(file).is_ok_and(|again| again == *metas) {
-        checked.succession.map_err(|damage| unfinished::explain(file, metas, damage))?;
-    }
-    Ok(checked.summary)
-}
-
 /// The result for a file whose trees are consistent.
 struct Checked {
     summary: Summary,
@@ -218,26 +268,9 @@ struct Checked {
     succession: Result<(), Damage>,
 }
 
-fn check_trees(
-    file: &File,
-    newest: &Meta,
-    free: &mut FreeList,
-    comparison: Option<&Comparison<'_>>,
-) -> Result<Checked, Damage> {
-    let source = Source::new(file, newest.page_bytes, comparison)?;
-    let mut census = Census::new(source.pages(), newest.last_page)?;
-    tree::walk(&source, &mut census, &newest.free, Leaves::Free(free))?;
-    let mut tables = Vec::new();
-    tree::walk(&source, &mut census, &newest.main, Leaves::Tables(&mut tables))?;
-    let mut rows = 0;
-    for table in &tables {
-        tree::walk(&source, &mut census, table, Leaves::Rows)?;
-        rows += table.entries;
-    }
-    let succession = free.finish();
-    let (used, free) = census.finish()?;
-    let summary = Summary { used, free, rows };
-    Ok(Checked { summary, succession })
+fn check_trees(source: &Source<'_>, newest: &Meta, free: &mut FreeList) -> Result<Checked, Damage> {
+    let summary = TableCheck::begin(source, newest, free)?.finish()?;
+    Ok(Checked { summary, succession: free.finish() })
 }
 
 #[cfg(test)]

@@ -1,73 +1,58 @@
-//! Loads the scattered pages of a scan's next rows in parallel.
+//! Tells a reader of scattered rows when to have the next ones loaded in parallel.
 //!
-//! A long row has pages of its own, anywhere in the file, so [`ReadAhead`](crate::ReadAhead) cannot
-//! predict them. But a cursor returns the row's address without reading it. Each request is a
-//! system call, so a scan makes them only while a sample of its rows is not in the page cache.
+//! Such rows are anywhere in the file, so [`ReadAhead`](crate::ReadAhead) cannot predict them. Each
+//! request is a system call, so a reader makes them only after it has had to wait for the disk.
 
-use nix::libc::{MADV_WILLNEED, c_void, madvise, mincore};
+use nix::libc::{MADV_WILLNEED, madvise};
+use platform::page_cache;
 
-/// One long row in this many is sampled.
-const SAMPLE_INTERVAL: u32 = 32;
+/// The reader's page faults are counted once for this many rows.
+const SAMPLE_ROWS: u32 = 16;
 
-/// After a miss, this many long rows are all sampled.
-const SAMPLES_AFTER_MISS: u32 = 8;
+/// How many batches are loaded after a fault. They hide whether the rows are still on the disk.
+const BATCHES_AFTER_MISS: u32 = 32;
 
-/// Follows one scan through a memory map.
-#[derive(Debug)]
+/// Follows one reader of a memory map.
+#[derive(Debug, Default)]
 pub struct Prefetch {
-    page_bytes: usize,
-    /// The number of long rows since the last miss.
     rows: u32,
-}
-
-impl Default for Prefetch {
-    fn default() -> Self {
-        Self { page_bytes: platform::machine::page_bytes(), rows: SAMPLES_AFTER_MISS }
-    }
+    /// The page faults of the thread at the last sample.
+    misses: Option<i64>,
+    batches_left: u32,
 }
 
 impl Prefetch {
-    /// Records that the scan is about to read `row`. Returns whether it should load the next rows.
+    /// Records that the reader has reached a scattered row which was not requested. Returns whether
+    /// it should request a batch of the next rows.
     #[inline]
-    pub fn is_due(&mut self, row: &[u8]) -> bool {
-        if !self.has_own_pages(row) {
+    pub fn is_due(&mut self) -> bool {
+        if self.batches_left > 0 {
+            self.batches_left -= 1;
+            return true;
+        }
+
+        self.rows = self.rows.wrapping_add(1);
+        if !self.rows.is_multiple_of(SAMPLE_ROWS) {
             return false;
         }
-        self.rows = self.rows.wrapping_add(1);
-        let is_sample =
-            self.rows <= SAMPLES_AFTER_MISS || self.rows.is_multiple_of(SAMPLE_INTERVAL);
-        let is_miss = is_sample && !self.is_cached(row);
-        if is_miss {
-            self.rows = 0;
+
+        let misses = page_cache::misses();
+        let has_waited = self.misses.replace(misses).is_some_and(|before| before != misses);
+        if has_waited {
+            self.batches_left = BATCHES_AFTER_MISS;
         }
-        is_miss
+        has_waited
     }
 
-    /// Starts to load the pages of `row`, and does not wait for them.
-    pub fn load(&self, row: &[u8]) {
-        if self.has_own_pages(row) {
-            let page = self.first_page(row);
+    /// Starts to load the pages that a long `row` has to itself, and does not wait for them.
+    pub fn load(row: &[u8]) {
+        let page_bytes = platform::machine::page_bytes();
+        if row.len() >= page_bytes / 2 {
+            let page = row.as_ptr().map_addr(|address| address & !(page_bytes - 1));
             let bytes = row.as_ptr_range().end.addr() - page.addr();
             #[expect(unsafe_code, reason = "no dependency has a safe wrapper for this system call")]
             // SAFETY: this advice changes neither memory nor mappings.
-            let _advisory = unsafe { madvise(page, bytes, MADV_WILLNEED) };
+            let _advisory = unsafe { madvise(page.cast_mut().cast(), bytes, MADV_WILLNEED) };
         }
-    }
-
-    fn has_own_pages(&self, row: &[u8]) -> bool {
-        row.len() >= self.page_bytes / 2
-    }
-
-    fn first_page(&self, row: &[u8]) -> *mut c_void {
-        row.as_ptr().map_addr(|address| address & !(self.page_bytes - 1)).cast_mut().cast()
-    }
-
-    /// Whether the row's first page is in memory. If the system cannot tell, it counts as cached.
-    fn is_cached(&self, row: &[u8]) -> bool {
-        let mut flags = 1;
-        #[expect(unsafe_code, reason = "no dependency has a safe wrapper for this system call")]
-        // SAFETY: the range covers one page, so the call writes one byte, which is `flags`.
-        let _advisory = unsafe { mincore(self.first_page(row), 1, &raw mut flags) };
-        flags & 1 == 1
     }
 }

@@ -12,12 +12,12 @@ const READ_BYTES: u64 = 4 << 20;
 /// A smaller file is not worth a thread.
 const FILE_BYTES_MIN: u64 = 16 << 20;
 
-/// Reads the file in order while it `is_wanted`, unless it would not stay in memory.
-pub(crate) fn load(path: &Path, is_wanted: impl Fn() -> bool) -> io::Result<()> {
+/// Reads the file in order while it `is_wanted`, unless that would crowd out other files.
+fn load(path: &Path, is_wanted: impl Fn() -> bool) -> io::Result<()> {
     let mut file = File::open(path)?;
     let file_bytes = file.metadata()?.len();
     let limits = [platform::cgroup::memory_limit(), platform::machine::memory_bytes()];
-    if limits.into_iter().flatten().any(|limit| file_bytes >= limit) {
+    if limits.into_iter().flatten().any(|limit| file_bytes >= limit / 2) {
         return Ok(());
     }
 

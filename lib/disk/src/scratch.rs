@@ -9,14 +9,18 @@ use memmap2::{Advice, Mmap};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
+/// Creates an empty file without a name on the file system of `directory`.
+pub fn file(directory: &Path) -> io::Result<std::fs::File> {
+    tempfile::tempfile_in(directory)
+}
+
 /// A scratch file that is being written.
 pub struct Writer(BufWriter<std::fs::File>);
 
 impl Writer {
     /// Creates an empty file on the file system of `directory`.
     pub fn create(directory: &Path) -> io::Result<Self> {
-        let file = tempfile::tempfile_in(directory)?;
-        Ok(Self(BufWriter::with_capacity(BUFFER_BYTES, file)))
+        Ok(Self(BufWriter::with_capacity(BUFFER_BYTES, file(directory)?)))
     }
 
     /// Appends to the file.

@@ -149,7 +149,11 @@ pub struct MachineStorage;
 
 impl Storage for MachineStorage {
     fn open_log(&self, directory: &Path, map_bytes: usize) -> Result<LogStore, wal::OpenError> {
-        Ok(Arc::new(wal::LmdbStore::open(directory, map_bytes)?))
+        Ok(Arc::new(wal::LmdbStore::open_with(
+            directory,
+            map_bytes,
+            &crate::consensus::codec::Codec,
+        )?))
     }
 
     fn flush(&self) -> Arc<dyn state::Flush> {

@@ -46,8 +46,9 @@ pub async fn fetch(
         Ok((header.ok_or(Status::aborted("transfer has no header"))?, chunks))
     };
     match wanted {
-        Wanted::Snapshot => start.await,
-        Wanted::Copy | Wanted::VerifiedCopy => {
+        // The source first reads its whole state. If it dies, the connection's pings notice that.
+        Wanted::Snapshot | Wanted::VerifiedCopy => start.await,
+        Wanted::Copy => {
             let started = timeout(STALL_MAX, start).await;
             started.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
         }

@@ -42,7 +42,6 @@ pub struct BackupExport {
     next: Option<Part>,
     /// The shards that lack their final part.
     unfinished: VecDeque<ShardId>,
-    skips_requests: bool,
 }
 
 impl BackupExport {
@@ -52,13 +51,7 @@ impl BackupExport {
         let time_ms = view.now_ms();
         let next = Some(Part { time_ms, ..Part::default() });
         let unfinished = selection.shards.iter().collect();
-        Self { selection, time_ms, next, unfinished, skips_requests: false }
-    }
-
-    /// Leaves out the dedup items, which saves reading those of the whole group.
-    #[must_use]
-    pub fn without_requests(self) -> Self {
-        Self { skips_requests: true, ..self }
+        Self { selection, time_ms, next, unfinished }
     }
 
     /// Returns the next part from the same view, or `None` after the last one.
@@ -66,8 +59,7 @@ impl BackupExport {
         let empty = Part { time_ms: self.time_ms, ..Part::default() };
         if let Some(start) = self.next.take() {
             let mut builder = PartBuilder::new(start, self.selection.shards, PART_BYTES);
-            let is_all = view.export_rows(&mut builder)?
-                && (self.skips_requests || view.export_requests(&mut builder)?);
+            let is_all = view.export_rows(&mut builder)? && view.export_requests(&mut builder)?;
             let mut part = builder.part;
             let mut next = std::mem::take(&mut part.next);
             skip_history(&mut next.row);

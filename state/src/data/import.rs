@@ -16,7 +16,7 @@ use failpoints::InjectedBug;
 
 use super::moves::Stage;
 use super::shard_time;
-use super::verify_system;
+use super::verify::system;
 use crate::dedup::Dedup;
 use crate::format::counts;
 use crate::format::key;
@@ -35,9 +35,8 @@ pub(super) fn part(
 ) -> Result<Stage, Fault> {
     let mut wanted = Vec::with_capacity(part.rows.len());
     for row in &part.rows {
-        let belongs = |&(shard, _, _): &(_, _, _)| {
-            shards.contains(shard) && verify_system::is_well_formed(row)
-        };
+        let belongs =
+            |&(shard, _, _): &(_, _, _)| shards.contains(shard) && system::is_well_formed(row);
         let Some((_, collection, _)) = key::split(&row.key).filter(belongs) else {
             return Ok(Stage::Failed);
         };
@@ -74,7 +73,7 @@ fn adds_up(
     shards: ShardSet,
     end: &End,
 ) -> Result<bool, Fault> {
-    rows.counts.write_back(txn)?;
+    rows.write_records(txn)?;
     let own = counts::by_collection(&rows.tables, txn, shards)?;
     for (one, other) in [(&own, &end.counts), (&end.counts, &own)] {
         for counts in one {

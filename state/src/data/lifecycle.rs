@@ -38,7 +38,7 @@ pub(crate) fn prepare(
     dedup: &mut Dedup,
     Prepare { config, watermark, first, collections }: &Prepare,
 ) -> Result<(), Fault> {
-    rows.shards.write_back(txn)?;
+    rows.write_records(txn)?;
     if !rows.tables.shards.is_empty(txn).or_fault(Shard::READ_ALL, rows.tables.path())? {
         return Ok(());
     }
@@ -58,7 +58,7 @@ pub(crate) fn prepare(
 
 /// Stops serving all shards, permanently.
 pub(crate) fn close(rows: &mut RowTable, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
-    rows.shards.write_back(txn)?;
+    rows.write_records(txn)?;
     for (number, shard) in Shard::read_all(&rows.tables, txn)? {
         if shard.is_served() {
             *rows.shards.get(txn, number)? = Some(Shard { state: Ownership::Frozen, ..shard });

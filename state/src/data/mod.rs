@@ -34,6 +34,7 @@
 
 pub mod backup;
 pub(crate) mod batch;
+pub mod by_revision;
 pub mod cost;
 pub(crate) mod decision;
 mod expiry;
@@ -52,10 +53,10 @@ mod mutation;
 mod query;
 pub(crate) mod shard_time;
 mod slot;
+mod sort;
 pub(crate) mod sweep;
 pub(crate) mod txn;
 pub mod verify;
-mod verify_system;
 mod work;
 mod write;
 

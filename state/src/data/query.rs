@@ -12,6 +12,7 @@ use runtime::account;
 use super::history::changes::ChangeRequest;
 use super::history::past::{Point, end_of};
 use super::txn::results::{Failed, ResultReader};
+use crate::format::counts::Counts;
 use crate::format::key::Partition;
 use crate::format::seal::Record;
 use crate::format::shards::Shard;
@@ -37,8 +38,8 @@ impl View {
     }
 
     fn serve(&self, Query { collection, shards, read }: &Query) -> Result<Reply, Failed> {
-        let served = self.served_shards(*shards)?;
-        let &(first, _) = served.first().ok_or(QueryError::NotOwner)?;
+        let served = *shards & self.summary().served();
+        let first = served.iter().next().ok_or(QueryError::NotOwner)?;
         if self.fence(*collection)?.is_some() {
             return Err(QueryError::Dropping.into());
         }
@@ -55,11 +56,11 @@ impl View {
         let found = match read {
             Read::Stats => {
                 let oldest_revision = metadata.map_or(0, |metadata| metadata.oldest_revision());
-                ReadOutput::Stats(Stats { oldest_revision, ..self.stats(*collection, &served)? })
+                ReadOutput::Stats(Stats { oldest_revision, ..self.stats(*collection, served)? })
             }
             Read::Count { range, revision } => ReadOutput::Count(self.count(
                 *collection,
-                &served,
+                served,
                 range,
                 point(metadata, *revision)?,
             )?),
@@ -95,7 +96,7 @@ impl View {
                     previous: *previous,
                     retained: matches!(read, Read::RetainedChanges { .. }),
                 };
-                self.changes(&request, &served)??
+                self.changes(&request, &self.sequences(served)?)??
             }
         };
 
@@ -105,7 +106,7 @@ impl View {
             _ => system::read_position(&self.tables, &self.txn)?.last,
         };
         Ok(Reply {
-            served: served.iter().map(|(shard, _)| *shard).collect(),
+            served,
             applied: applied.map_or(0, |entry| entry.index),
             term: applied.map_or(0, |entry| entry.leader_id.term),
             revision: metadata.map_or(0, |metadata| metadata.revision),
@@ -113,45 +114,46 @@ impl View {
         })
     }
 
-    /// Returns those of `shards` that this group serves, each with its sequence.
-    fn served_shards(&self, shards: ShardSet) -> Result<Vec<(ShardId, u64)>, Fault> {
-        let mut served = Vec::new();
-        for shard in shards.iter() {
-            let record = Shard::read(&self.tables, &self.txn, shard)?.filter(Shard::is_served);
-            served.extend(record.map(|record| (shard, record.sequence)));
-        }
-        Ok(served)
+    /// Returns each of these served shards with its sequence.
+    fn sequences(&self, shards: ShardSet) -> Result<Vec<(ShardId, u64)>, Fault> {
+        let read = |shard| Shard::read(&self.tables, &self.txn, shard);
+        shards.iter().map(|shard| Ok((shard, read(shard)?.unwrap_or_default().sequence))).collect()
     }
 
-    fn stats(&self, collection: CollectionId, shards: &[(ShardId, u64)]) -> Result<Stats, Fault> {
-        let mut stats = Stats::default();
-        for &(shard, _) in shards {
-            let counts = |kind| self.shard_counts(shard, collection.with_kind(kind));
-            let user = counts(RowKind::User)?;
-            stats.rows += user.rows;
-            stats.bytes += user.bytes;
-            stats.history_bytes += counts(RowKind::Change)?.bytes + counts(RowKind::Undo)?.bytes;
-            stats.leases += counts(RowKind::Lease)?.rows;
-        }
-        Ok(stats)
+    fn stats(&self, collection: CollectionId, shards: ShardSet) -> Result<Stats, Fault> {
+        let counts = |kind| self.sum_counts(collection.with_kind(kind), shards);
+        let user = counts(RowKind::User)?;
+        Ok(Stats {
+            rows: user.rows,
+            bytes: user.bytes,
+            history_bytes: counts(RowKind::Change)?.bytes + counts(RowKind::Undo)?.bytes,
+            leases: counts(RowKind::Lease)?.rows,
+            ..Stats::default()
+        })
+    }
+
+    fn sum_counts(&self, id: CollectionId, shards: ShardSet) -> Result<Counts, Fault> {
+        let occupied = shards & self.summary().occupancy.occupied(id);
+        let add = |sum: Counts, shard| Ok(sum.plus(self.shard_counts(shard, id)?));
+        occupied.iter().try_fold(Counts::default(), add)
     }
 
     fn count(
         &self,
         collection: CollectionId,
-        shards: &[(ShardId, u64)],
+        shards: ShardSet,
         range: &KeyRange,
         point: Point,
     ) -> Result<u64, Fault> {
-        let mut count = 0;
-        for &(shard, _) in shards {
-            if point.is_none() && *range == KeyRange::default() {
-                count += self.shard_counts(shard, collection)?.rows;
-                continue;
-            }
-            count += self.reader(Partition { shard, collection }).count_at(range, point)?;
+        if point.is_none() && *range == KeyRange::default() {
+            return Ok(self.sum_counts(collection, shards)?.rows);
         }
-        Ok(count)
+
+        // A shard that is empty now may have had rows in the past.
+        let occupied = self.summary().occupancy.occupied(collection);
+        let shards = if point.is_none() { shards & occupied } else { shards };
+        let count = |shard| self.reader(Partition { shard, collection }).count_at(range, point);
+        shards.iter().map(count).sum()
     }
 }
 

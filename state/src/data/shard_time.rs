@@ -31,7 +31,7 @@ pub(super) fn set_offset(
 
 /// Keeps the time of all shards unchanged while group time skips `skipped_ms`.
 pub(crate) fn hold(rows: &mut RowTable, txn: &mut RwTxn<'_>, skipped_ms: u64) -> Result<(), Fault> {
-    rows.shards.write_back(txn)?;
+    rows.write_records(txn)?;
     for (number, shard) in Shard::read_all(&rows.tables, txn)? {
         if shard.state != Ownership::Absent {
             let offset = TimeOffset(shard.time_offset.0.saturating_sub_unsigned(skipped_ms));

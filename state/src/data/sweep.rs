@@ -27,7 +27,7 @@ pub(crate) fn step(
 
     let mut left = rows_max as usize;
     // Earlier entries of this transaction may have assigned shards.
-    rows.shards.write_back(txn)?;
+    rows.write_records(txn)?;
     let shards = Shard::read_all(&rows.tables, txn)?;
     let of_kind = |kind| shards.iter().map(move |(shard, _)| (*shard, collection.with_kind(kind)));
     for (shard, id) in RowKind::ALL.into_iter().flat_map(of_kind) {

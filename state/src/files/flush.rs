@@ -1,11 +1,11 @@
 //! The interface between a group's state and the disk.
 //!
-//! A node uses LMDB's own commit, sync and copy. A simulation injects latency, errors and lost
+//! A node uses the plain commit, sync and copy. A simulation injects latency, errors and lost
 //! writes here.
 
 mod failing;
 
-use std::fs::File;
+use std::io::Write;
 use std::path::Path;
 
 use disk::fault::OrFault;
@@ -22,8 +22,13 @@ pub trait Flush: Send + Sync {
     /// Syncs what an earlier process has written.
     fn sync(&self, environment: &Environment) -> Result<(), Fault>;
 
-    /// Writes a compacted copy of the last commit to `to`, which is a pipe.
-    fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault>;
+    /// Writes a compacted copy of the last commit, as [`Environment::copy_to`] does.
+    fn copy(
+        &self,
+        environment: &Environment,
+        to: &mut dyn Write,
+        on_start: &mut dyn FnMut(u64),
+    ) -> Result<(), Fault>;
 
     /// Whether a write would block now. An inline store then waits without blocking its thread.
     fn would_block(&self) -> bool {
@@ -44,7 +49,12 @@ impl Flush for LmdbFlush {
         environment.sync()
     }
 
-    fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault> {
-        environment.copy_to(to)
+    fn copy(
+        &self,
+        environment: &Environment,
+        to: &mut dyn Write,
+        on_start: &mut dyn FnMut(u64),
+    ) -> Result<(), Fault> {
+        environment.copy_to(to, on_start)
     }
 }

@@ -4,6 +4,9 @@
 //! takes the row's place in `rows` or `recent`. A pointer needs no checksum, because the row's
 //! checksum covers its key, and so fails under any other.
 //!
+//! A number is `sequence << 24 | tag`, where the tag is a hash of the row's collection and key. It
+//! shows that a key is intact without a read of the blob. A pointer may also have any other number.
+//!
 //! # Invariants
 //!
 //! * K9: each blob has exactly one current row that points to it.
@@ -11,7 +14,9 @@
 use std::io::{self, Write};
 use std::ops::Bound;
 
+use api::CollectionId;
 use heed::MdbError;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::key::KeyBounds;
 use super::row::Row;
@@ -23,6 +28,12 @@ const KIND_BLOB: u8 = u8::MAX;
 
 /// No row is this short.
 const POINTER_BYTES: usize = 1 + 8;
+
+/// The low bits of a number. One damaged key in 16 million has the tag of the intact one.
+const TAG_MASK: u64 = (1 << 24) - 1;
+
+/// Later numbers only count up, because tags would use up the rest after another 2^39 blobs.
+const TAGGED_MAX: u64 = 1 << 63;
 
 /// The keys of the table `meta` that do not belong to blobs.
 pub(crate) const OTHER_RECORDS: KeyBounds<'static> =
@@ -38,26 +49,37 @@ impl Pointer {
         stored.try_into().ok().map(Self).filter(|pointer| pointer.0[0] == KIND_BLOB)
     }
 
-    /// Returns a pointer that follows those of all blobs.
-    pub(crate) fn next(tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<Self> {
-        let last = tables.meta.last(txn)?.and_then(|(key, _)| Self::parse(key));
-        Ok(last.map_or(Self::numbered(0), Self::successor))
-    }
+    /// Returns the pointer for a new blob with this row, given that of the last blob.
+    pub(crate) fn after(last: Option<Self>, collection: CollectionId, user_key: &[u8]) -> Self {
+        let number = match last.map(Self::number) {
+            None => tag(collection, user_key),
+            Some(last @ ..TAGGED_MAX) => (last | TAG_MASK) + 1 + tag(collection, user_key),
+            Some(last) => last + 1,
+        };
 
-    pub(crate) fn successor(self) -> Self {
-        let Self([_, number @ ..]) = self;
-        Self::numbered(u64::from_be_bytes(number) + 1)
-    }
-
-    fn numbered(number: u64) -> Self {
         let mut key = [KIND_BLOB; POINTER_BYTES];
         key[1..].copy_from_slice(&number.to_be_bytes());
         Self(key)
     }
 
+    /// Whether the pointer itself shows that it was made for this row.
+    pub(crate) fn is_for(self, collection: CollectionId, user_key: &[u8]) -> bool {
+        self.number() & TAG_MASK == tag(collection, user_key)
+    }
+
+    /// The blob's place in the order of all blobs.
+    pub(crate) fn number(self) -> u64 {
+        let Self([_, number @ ..]) = self;
+        u64::from_be_bytes(number)
+    }
+
     pub(crate) fn key(&self) -> &[u8] {
         &self.0
     }
+}
+
+fn tag(collection: CollectionId, user_key: &[u8]) -> u64 {
+    xxh3_64_with_seed(user_key, collection.0.into()) & TAG_MASK
 }
 
 /// What is written under a row's key.
@@ -94,9 +116,44 @@ pub(crate) fn resolve<'t>(
     Ok(meta.get(txn, pointer.key())?.ok_or(MdbError::Corrupted)?)
 }
 
+/// Whether a key of the table `meta` is among the [`OTHER_RECORDS`].
+pub(crate) fn is_other_record(key: &[u8]) -> bool {
+    key.first() != Some(&KIND_BLOB)
+}
+
+/// Returns the pointer of the last blob.
+pub(crate) fn last(tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<Option<Pointer>> {
+    Ok(tables.meta.last(txn)?.and_then(|(key, _)| Pointer::parse(key)))
+}
+
 /// Counts the blobs, without reading their pages.
 pub(crate) fn count(tables: &Tables, txn: &RoTxn<'_>) -> heed::Result<u64> {
     let mut others = tables.meta.range(txn, &OTHER_RECORDS)?;
     let others = others.try_fold(0, |count, record| record.map(|_| count + 1))?;
     Ok(tables.meta.len(txn)?.saturating_sub(others))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: CollectionId = CollectionId(7);
+
+    fn numbered(number: u64) -> Option<Pointer> {
+        Pointer::parse(&[&[KIND_BLOB][..], &number.to_be_bytes()].concat())
+    }
+
+    #[test]
+    fn a_new_pointer_follows_any_last_one_and_proves_only_its_own_key() {
+        for last in [0, 1, TAG_MASK, TAG_MASK + 1, 123_456_789, TAGGED_MAX - 1] {
+            let next = Pointer::after(numbered(last), ID, b"key");
+            assert!(next.number() > last && next.is_for(ID, b"key"), "{last}");
+            assert!(!next.is_for(ID, b"kex") && !next.is_for(CollectionId(6), b"key"));
+        }
+    }
+
+    #[test]
+    fn numbers_do_not_run_out() {
+        assert_eq!(Pointer::after(numbered(TAGGED_MAX), ID, b"key").number(), TAGGED_MAX + 1);
+    }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::fault::OrFault;
+use disk::pages::LeafLoader;
 use disk::{Environment, Fault};
 use heed::Database;
 use heed::types::{Bytes, DecodeIgnore};
@@ -44,6 +45,8 @@ pub(crate) struct Tables {
     pub meta: Table,
     /// Fixed keys: format, cluster, group, applied log id, membership, group time, floors.
     pub system: Table,
+    /// Loads the leaves of these tables ahead of their lookups.
+    pub leaves: LeafLoader,
     path: PathBuf,
 }
 
@@ -55,7 +58,7 @@ impl Tables {
         let mut txn = heed.write_txn().or_fault("begin write", path)?;
         let tables = match Self::open_in(environment, &txn)? {
             Some(tables) => tables,
-            None => Self::open_each(path, |name| {
+            None => Self::open_each(path, LeafLoader::new(environment, &txn)?, |name| {
                 heed.create_database(&mut txn, Some(name)).or_fault("create state table", path)
             })?,
         };
@@ -88,7 +91,7 @@ impl Tables {
             return Ok(None);
         }
 
-        let tables = Self::open_each(environment.path(), |name| {
+        let tables = Self::open_each(path, LeafLoader::new(environment, txn)?, |name| {
             let table = heed.open_database(txn, Some(name)).or_fault("open state table", path)?;
             table.ok_or_else(|| damaged(format!("table {name} is missing")))
         })?;
@@ -100,9 +103,16 @@ impl Tables {
 
     /// Reads the last commit, with its memtable. Loading that reads all of `recent`.
     pub(crate) fn load(&self, environment: &Environment) -> Result<RoTxn<'static>, Fault> {
-        let txn = RoTxn::begin(environment)?;
-        let memtable = Memtable::load(self.rows, self.recent, &txn);
-        Ok(txn.with_memtable(Arc::new(memtable.or_fault("read recent rows", self.path())?)))
+        let mut txn = RoTxn::begin(environment)?;
+        self.load_memtable(&mut txn)?;
+        Ok(txn)
+    }
+
+    /// Adds its memtable to a transaction that has no layers.
+    pub(crate) fn load_memtable(&self, txn: &mut RoTxn<'_>) -> Result<(), Fault> {
+        let memtable = Memtable::load(self.rows, self.recent, txn);
+        txn.set_memtable(Arc::new(memtable.or_fault("read recent rows", self.path())?));
+        Ok(())
     }
 
     /// The environment's directory, for use in fault messages.
@@ -129,6 +139,7 @@ impl Tables {
     /// Builds the set of tables by calling `open` with each name.
     fn open_each(
         path: &Path,
+        leaves: LeafLoader,
         mut open: impl FnMut(&'static str) -> Result<Database<Bytes, Bytes>, Fault>,
     ) -> Result<Arc<Self>, Fault> {
         let mut slots = 0;
@@ -148,6 +159,7 @@ impl Tables {
             fences: table("fences")?,
             meta: table("meta")?,
             system: table("system")?,
+            leaves,
             path: path.to_owned(),
         }))
     }

@@ -15,7 +15,7 @@ use disk::fault::OrFault;
 use disk::{Environment, Fault, Options, Sync};
 
 use super::damage::{Damage, LostRows};
-use crate::data::verify::{VerifyReport, verify_dedup, verify_sealed};
+use crate::data::verify::{VerifyReport, verify_small_tables};
 use crate::files::folder::Folder;
 use crate::format::blob;
 use crate::format::counts::Counts;
@@ -85,8 +85,7 @@ fn remove_damage(
 
     let view = View::load(environment)?.expect("the tables exist");
     let mut records = VerifyReport::default();
-    verify_sealed(&view, &mut records)?;
-    verify_dedup(&view, None, u64::MAX, &mut records)?;
+    verify_small_tables(&view, &mut records)?;
     let stored = Counts::read_all(tables, &view.txn)?.into_iter().collect();
     let lacks = |names: &[&str]| names.iter().any(|name| incomplete.contains(name));
 

@@ -33,11 +33,12 @@ mod tests;
 mod writer;
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use heed::MdbError;
 
 use super::base::damage_at;
-use super::{Database, RoTxn, Table, seal};
+use super::{Database, Pair, RoTxn, Table, seal};
 use map::Map;
 use merge::MergeProgress;
 pub(super) use range::BufferedRange;
@@ -104,6 +105,15 @@ impl Memtable {
     /// Whether a record has replaced whatever `rows` holds under this key.
     pub(crate) fn is_buffered(&self, row_key: &[u8]) -> bool {
         self.buffered.get(row_key).is_some()
+    }
+
+    /// Iterates over the buffered keys with their rows or pointers. Reads only `recent`.
+    pub(crate) fn buffered_rows<'t>(
+        &'t self,
+        txn: &'t heed::RoTxn<'_>,
+    ) -> impl Iterator<Item = heed::Result<Pair<'t>>> {
+        let all = self.buffered.range((Bound::Unbounded, Bound::Unbounded));
+        all.map(|(row_key, number)| Ok((&row_key[..], self.recorded(txn, row_key, *number)?)))
     }
 
     /// Returns the row or pointer under `row_key`, from `recent` or `rows` (K6).

@@ -91,6 +91,11 @@ impl RoTxn<'_> {
         }
     }
 
+    /// Like [`RoTxn::with_memtable`], for a transaction that is in use already.
+    pub(crate) fn set_memtable(&mut self, memtable: Arc<Memtable>) {
+        self.memtable = Some(memtable);
+    }
+
     /// The memtable that matches the base.
     pub(crate) fn memtable(&self) -> &Arc<Memtable> {
         self.memtable.as_ref().expect(NEEDS_MEMTABLE)

@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 
 use disk::Prefetch;
 
+use super::table::INLINE_BYTES_MAX;
 use crate::format::blob::{self, Pointer};
 use crate::format::key::KeyBounds;
-use crate::format::tables::{Table, Tables};
+use crate::format::tables::Tables;
 use crate::overlay::{Pair, Range, RoTxn};
 
 /// How many rows are requested from the disk together.
-const PREFETCHED_ROWS: usize = 64;
+pub(crate) const PREFETCHED_ROWS: usize = 64;
 
 /// Looks for damage at the end of a range.
 pub(crate) type EndCheck<'t> = Box<dyn FnOnce() -> heed::Result<()> + 't>;
@@ -23,7 +24,7 @@ pub(crate) struct Rows<'t> {
     prefetched: VecDeque<heed::Result<FoundRow<'t>>>,
     /// Runs once LMDB has no more rows, although some may follow in memory.
     end_check: Option<EndCheck<'t>>,
-    meta: Table,
+    tables: &'t Tables,
     txn: &'t RoTxn<'t>,
 }
 
@@ -37,7 +38,7 @@ pub(crate) struct FoundRow<'t> {
 impl<'t> Rows<'t> {
     /// Iterates in order over the stored rows with keys in `bounds`.
     pub(super) fn new(
-        tables: &Tables,
+        tables: &'t Tables,
         txn: &'t RoTxn<'_>,
         bounds: &KeyBounds<'_>,
     ) -> heed::Result<Self> {
@@ -46,7 +47,7 @@ impl<'t> Rows<'t> {
             prefetch: Prefetch::default(),
             prefetched: VecDeque::new(),
             end_check: None,
-            meta: tables.meta,
+            tables,
             txn,
         })
     }
@@ -71,20 +72,13 @@ impl<'t> Rows<'t> {
         if let Some(found) = self.prefetched.pop_front() {
             return Some(found);
         }
-        let found = self.find()?;
-        if found.as_ref().is_ok_and(|found| self.prefetch.is_due(found.stored)) {
-            self.prefetched = std::iter::from_fn(|| self.find()).take(PREFETCHED_ROWS).collect();
-            self.prefetched.iter().flatten().for_each(|next| self.prefetch.load(next.stored));
+        let found = self.advance()?.and_then(|pair| resolve(self.tables, self.txn, pair));
+        let is_scattered = |found: &FoundRow<'_>| found.stored.len() > INLINE_BYTES_MAX;
+        if found.as_ref().is_ok_and(is_scattered) && self.prefetch.is_due() {
+            let pairs = std::iter::from_fn(|| self.advance()).take(PREFETCHED_ROWS).collect();
+            self.prefetched = prefetch(self.tables, self.txn, pairs);
         }
         Some(found)
-    }
-
-    /// Looks up the next row. Does not read the pages that a long row has to itself.
-    fn find(&mut self) -> Option<heed::Result<FoundRow<'t>>> {
-        Some(self.advance()?.and_then(|(row_key, stored)| {
-            let blob = Pointer::parse(stored);
-            Ok(FoundRow { row_key, stored: blob::resolve(self.meta, self.txn, stored)?, blob })
-        }))
     }
 
     fn advance(&mut self) -> Option<heed::Result<Pair<'t>>> {
@@ -103,4 +97,29 @@ impl<'t> Iterator for Rows<'t> {
     fn next(&mut self) -> Option<Self::Item> {
         Some(self.next_row()?.map(|found| (found.row_key, found.stored)))
     }
+}
+
+/// Looks up the rows of these pairs from `rows`, and has the disk load them in parallel.
+pub(crate) fn prefetch<'t>(
+    tables: &Tables,
+    txn: &'t RoTxn<'_>,
+    pairs: Vec<heed::Result<Pair<'t>>>,
+) -> VecDeque<heed::Result<FoundRow<'t>>> {
+    let stored = pairs.iter().flatten().map(|(_, stored)| *stored);
+    let pointers = stored.filter(|stored| Pointer::parse(stored).is_some());
+    tables.leaves.load(txn.base(), "meta", pointers.collect());
+
+    let rows: VecDeque<_> = pairs.into_iter().map(|pair| resolve(tables, txn, pair?)).collect();
+    rows.iter().flatten().for_each(|row| Prefetch::load(row.stored));
+    rows
+}
+
+/// Looks up the row of a pair. Does not read the pages that a long row has to itself.
+fn resolve<'t>(
+    tables: &Tables,
+    txn: &'t RoTxn<'_>,
+    (row_key, stored): Pair<'t>,
+) -> heed::Result<FoundRow<'t>> {
+    let blob = Pointer::parse(stored);
+    Ok(FoundRow { row_key, stored: blob::resolve(tables.meta, txn, stored)?, blob })
 }

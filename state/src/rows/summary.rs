@@ -5,23 +5,24 @@
 //! gets a copy in constant time.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use api::encode::Encode;
 use api::row::LeaseId;
-use api::{CollectionId, RowKind, ShardId};
+use api::{CollectionId, RowKind, ShardId, ShardSet};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
 use imbl::{OrdMap, OrdSet};
 
 use super::key_index::KeyIndex;
+use super::occupancy::Occupancy;
 use super::partition::PartitionReader;
 use super::table::RowTable;
 use crate::format::change::Change;
-use crate::format::key::{self, Partition};
-use crate::format::seal::Record;
+use crate::format::counts::Counts;
+use crate::format::key::Partition;
+use crate::format::seal::{self, Key, Record};
 use crate::format::shards::Shard;
 use crate::format::system_rows::{LeaseRecord, Metadata};
 use crate::format::time::TimeOffset;
@@ -37,6 +38,7 @@ pub struct Summary {
     pub(crate) highest_sequence: u64,
     /// The key index of the ordered collections. Unlike the rest, all copies share it.
     pub(crate) keys: KeyIndex,
+    pub(crate) occupancy: Occupancy,
     /// The time offsets of the shards, other than zero.
     time_offsets: OrdMap<ShardId, TimeOffset>,
     metadata: OrdMap<Partition, Metadata>,
@@ -102,8 +104,18 @@ impl Summary {
         self.metadata.get(&partition).is_some_and(|metadata| metadata.loading)
     }
 
+    /// The shards that the group serves.
+    pub fn served(&self) -> ShardSet {
+        self.occupancy.served()
+    }
+
+    /// The shards in which a collection records history.
+    pub fn recorded_in(&self, collection: CollectionId) -> ShardSet {
+        self.occupancy.occupied(collection.with_kind(RowKind::Metadata))
+    }
+
     /// The partitions that record history.
-    pub fn recording(&self) -> impl Iterator<Item = (Partition, Metadata)> {
+    pub fn recording(&self) -> impl ExactSizeIterator<Item = (Partition, Metadata)> {
         self.metadata.iter().map(|(partition, metadata)| (*partition, *metadata))
     }
 
@@ -181,29 +193,45 @@ impl Summary {
         for (shard, record) in Shard::read_all(&rows.tables, txn)? {
             summary.highest_sequence = summary.highest_sequence.max(record.sequence);
             summary.set_time_offset(shard, record.time_offset);
+            summary.occupancy.record_shard(shard, Some(&record));
+        }
 
-            let first = key::prefix(shard, CollectionId(0).with_kind(RowKind::Metadata));
-            let past = (shard.0 + 1).to_be_bytes();
-            let bounds = (Bound::Included(&first[..]), Bound::Excluded(&past[..]));
-            for counted in rows.tables.counts.range(txn, &bounds).or_fault("read counts", path)? {
-                let counted = key::split(counted.or_fault("read counts", path)?.0);
-                let Some((_, id, _)) = counted else { continue };
-                let partition = Partition { shard, collection: id.base() };
-                let reader = PartitionReader { rows, txn, partition, interrupt: None };
-                let Some(kind @ (RowKind::Metadata | RowKind::Lease)) = id.kind() else {
-                    summary.changed.insert(Partition { shard, collection: id });
-                    continue;
-                };
-                for found in reader.range(kind, b"", None)? {
-                    let (key, row) = found?;
-                    let recorded =
-                        summary.record(Partition { shard, collection: id }, key, Some(row.value));
-                    recorded.ok_or_else(|| reader.corrupt("a system row is malformed"))?;
-                }
-            }
+        for counted in rows.tables.counts.iter(txn).or_fault(Counts::READ, path)? {
+            let (key, value) = counted.or_fault(Counts::READ, path)?;
+            // The seal covers the key, which would hide a shard's rows if it were damaged.
+            Counts::open(key, value, path)?;
+            let partition = Partition::decode(key).ok_or_else(|| seal::broken(key, path))?;
+            summary.load_partition(rows, txn, partition)?;
         }
 
         summary.refresh(rows, txn).map(|()| summary)
+    }
+
+    /// Reads what is needed of the rows of one kind, of which the shard has some.
+    fn load_partition(
+        &mut self,
+        rows: &RowTable,
+        txn: &RoTxn<'_>,
+        of_kind: Partition,
+    ) -> Result<(), Fault> {
+        self.occupancy.record_rows(of_kind, true);
+
+        let partition = Partition { collection: of_kind.collection.base(), ..of_kind };
+        let reader = PartitionReader { rows, txn, partition, interrupt: None };
+        match of_kind.collection.kind() {
+            Some(kind @ (RowKind::Metadata | RowKind::Lease)) => {
+                for found in reader.range(kind, b"", None)? {
+                    let (key, row) = found?;
+                    let recorded = self.record(of_kind, key, Some(row.value));
+                    recorded.ok_or_else(|| reader.corrupt("a system row is malformed"))?;
+                }
+            }
+            Some(RowKind::Change | RowKind::Expiry) => {
+                self.changed.insert(of_kind);
+            }
+            Some(RowKind::User | RowKind::Undo | RowKind::LeaseKey) | None => {}
+        }
+        Ok(())
     }
 
     /// Records that a system row was written or deleted. Returns `None` if the row is malformed.

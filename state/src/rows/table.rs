@@ -32,6 +32,7 @@ use api::{CollectionId, RowKind, ShardId};
 use disk::Fault;
 use disk::fault::OrFault;
 
+use super::scan;
 use super::summary::Summary;
 use crate::format::blob::{self, Pointer};
 use crate::format::counts::Counts;
@@ -50,7 +51,7 @@ use limits::DirtyPages;
 use run::Run;
 
 pub(crate) use super::scan::{FoundRow, Rows};
-pub(crate) use blobs::is_long;
+pub(crate) use blobs::{INLINE_BYTES_MAX, is_long};
 pub(crate) use limits::Limits;
 
 /// A row's key in `rows`.
@@ -226,6 +227,13 @@ impl RowTable {
         found.map(|stored| blob::resolve(self.tables.meta, txn, stored)).transpose()
     }
 
+    /// Has the disk load these rows in parallel, which are about to be read.
+    pub(crate) fn prefetch(&self, txn: &RoTxn<'_>, row_keys: Vec<&[u8]>) {
+        self.tables.leaves.load(txn.base(), "rows", row_keys.clone());
+        let look_up = |row_key| Some(Ok((row_key, self.tables.rows.get(txn, row_key).ok()??)));
+        scan::prefetch(&self.tables, txn, row_keys.into_iter().filter_map(look_up).collect());
+    }
+
     /// Iterates in order over the keys in `bounds` and their encoded rows, without verifying them.
     pub(crate) fn range<'t>(
         &'t self,
@@ -363,14 +371,25 @@ impl RowTable {
         bytes.or_fault("measure transaction", self.tables.path())
     }
 
+    /// Writes the cached records to their tables, so that those can be read directly. This is the
+    /// only way into the tables, and so the occupancy sees every change.
+    pub(crate) fn write_records(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+        self.count_changes += self.counts.used();
+        let occupancy = &mut self.summary.occupancy;
+        self.shards.write_back(txn, |shard, _, new| occupancy.record_shard(shard, new))?;
+        self.fences.write_back(txn, |_, _, _| {})?;
+        self.indexed.write_back(txn, |_, _, _| {})?;
+        self.counts.write_back(txn, |partition, old, new| {
+            if old.is_some() != new.is_some() {
+                occupancy.record_rows(partition, new.is_some());
+            }
+        })
+    }
+
     /// Makes `txn` and a [frozen](Self::frozen) copy show all changes to a view.
     pub(crate) fn prepare_views(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
         assert!(self.unwritten_revisions.is_empty(), "each entry writes its revisions");
-        self.count_changes += self.counts.used();
-        self.shards.write_back(txn)?;
-        self.fences.write_back(txn)?;
-        self.indexed.write_back(txn)?;
-        self.counts.write_back(txn)?;
+        self.write_records(txn)?;
 
         self.shards.limit(self.limits.cached_records);
         self.fences.limit(self.limits.cached_records);

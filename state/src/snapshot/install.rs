@@ -17,7 +17,7 @@ use failpoints::{CrashPoint, InjectedBug};
 
 use super::store::SnapshotStore;
 use super::{BadSnapshot, SnapshotFile, pack};
-use crate::data::verify::parallel;
+use crate::data::verify::one_pass;
 use crate::files::folder::{Folder, Workdir};
 use crate::files::step::Steps;
 use crate::format::system::{self, AppliedPosition, FORMAT, Origin};
@@ -48,6 +48,8 @@ pub(crate) struct InstallContext<'a> {
     pub snapshots: &'a SnapshotStore,
     /// The size of the environment's memory map.
     pub map_bytes: usize,
+    /// The free disk space that the check of a copy must leave.
+    pub reserve_bytes: u64,
     /// The crash point hooks for tests.
     pub steps: &'a Steps,
 }
@@ -86,7 +88,7 @@ pub(crate) fn verify(
         clear_dedup(workdir.path(), context.map_bytes)?;
     }
 
-    let content = read_content(workdir.path(), context.map_bytes, owner.group).map_err(damaged)?;
+    let content = read_content(context, workdir.path(), owner.group).map_err(damaged)?;
     let (origin, position) = content.ok_or_else(|| differs("no system rows"))?;
     if origin.format != owner.format {
         return Err(differs("different format"));
@@ -113,22 +115,25 @@ pub(crate) fn keep(context: &InstallContext<'_>, snapshot: &SnapshotFile) -> Res
 /// Verifies the whole environment in `directory`, and reads its owner and position. Returns `None`
 /// if it has no system rows.
 fn read_content(
+    context: &InstallContext<'_>,
     directory: &Path,
-    map_bytes: usize,
     group: GroupId,
 ) -> Result<Option<(Origin, AppliedPosition)>, Fault> {
-    let readers = parallel::THREADS_MAX;
-    let options = Options { map_bytes, databases: TABLES_MAX, readers, sync: Sync::ReadOnly };
-    let environment = Environment::open(directory, &options)?;
+    let map_bytes = context.map_bytes;
+    let options = Options { map_bytes, databases: TABLES_MAX, readers: 4, sync: Sync::ReadOnly };
+    let environment = Environment::open_unchecked(directory, &options)?;
 
-    let content = View::load(&environment).and_then(|view| {
-        let Some(view) = view else { return Ok(None) };
-        let Some(origin) = system::read_origin(&view.tables, &view.txn)? else { return Ok(None) };
-        let position = system::read_position(&view.tables, &view.txn)?;
+    let content = Tables::open(&environment).and_then(|tables| {
+        let Some(tables) = tables else { return Ok(None) };
         // Verify everything now, because the state will be served without another check.
-        Machine::load(group, &view.tables, &view.txn)?;
-        parallel::expect_sound(&view, &environment)?;
-        Ok(Some((origin, position)))
+        if one_pass::check(&environment, &tables, None, context.reserve_bytes)?.is_none() {
+            View::load(&environment)?.iter().try_for_each(View::expect_sound)?;
+        }
+
+        let txn = tables.load(&environment)?;
+        let Some(origin) = system::read_origin(&tables, &txn)? else { return Ok(None) };
+        Machine::load(group, &tables, &txn)?;
+        Ok(Some((origin, system::read_position(&tables, &txn)?)))
     });
 
     // All transactions have ended, so nothing keeps the environment open.

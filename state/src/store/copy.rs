@@ -3,14 +3,12 @@
 //! The copy runs concurrently with the state thread: it reads one transaction while later entries
 //! are applied. The environment cannot close meanwhile.
 
-use std::fs::File;
-use std::io::{self, BufReader, PipeReader, Read};
-use std::os::fd::OwnedFd;
+use std::io::{self, Cursor, Read, Write};
 use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::{self, JoinHandle};
 
 use disk::fault::OrFault;
-use disk::pages::CompactCopy;
 use disk::{Environment, Fault};
 use space::Work;
 
@@ -25,7 +23,7 @@ const CHECK_INTERVAL_BYTES: usize = 1 << 20;
 /// The bytes of a compacted data file. Reading fails once the store is closed, or the disk is about
 /// to fill up. Reading and dropping both block.
 pub struct StateCopy {
-    pages: CompactCopy<BufReader<Pipe>>,
+    pages: Pipe,
     header: Header,
     shared: Arc<Shared>,
     bytes_until_check: usize,
@@ -36,11 +34,16 @@ pub struct StateCopy {
     pub(super) spare_bytes: u64,
 }
 
-/// LMDB copies only to a file descriptor, so a thread lets it write to a pipe.
+/// The bytes of a copy, which a thread writes while the previous ones are sent or compressed.
 struct Pipe {
-    reader: PipeReader,
+    /// Dropping this stops the thread.
+    pieces: Option<Receiver<Vec<u8>>>,
+    current: Cursor<Vec<u8>>,
     writer: Option<JoinHandle<Result<(), Fault>>>,
 }
+
+/// The thread's end of a [`Pipe`].
+struct PipeWriter(SyncSender<Vec<u8>>);
 
 impl Store {
     /// Starts to copy the last checkpoint. Blocks on the disk.
@@ -48,15 +51,12 @@ impl Store {
         let shared = Arc::clone(&self.shared);
         shared.health.check()?;
         let (environment, tables) = shared.gate.tables()?;
-        let path = self.directory();
-        environment.read_ahead()?;
         let admitted_file_bytes = environment.usage()?.file_bytes;
 
         // N2: no checkpoint may fall between reading the position and the start of the copy.
         let nothing_is_committed = shared.checkpointer.committing.lock();
         let position = system::read_position(&tables, &RoTxn::begin(&environment)?)?;
-        let pipe = Pipe::start(self, environment.clone()).or_fault("start copy", path)?;
-        let pages = CompactCopy::open(BufReader::with_capacity(1 << 18, pipe), path)?;
+        let (pages, raw_bytes) = Pipe::start(self, environment.clone())?;
         drop(nothing_is_committed);
 
         let header = Header {
@@ -64,7 +64,7 @@ impl Store {
             group: shared.options.group,
             last: position.last,
             membership: position.membership,
-            raw_bytes: pages.file_bytes(),
+            raw_bytes,
         };
         Ok(StateCopy {
             pages,
@@ -116,32 +116,61 @@ impl Read for StateCopy {
 }
 
 impl Pipe {
-    fn start(store: &Store, environment: Environment) -> io::Result<Self> {
-        let (reader, writer) = io::pipe()?;
-        let thread = thread::Builder::new().name(format!("copy-{}", store.group()));
-        let store = store.clone();
+    /// Returns the pipe and the length of the copy, once the copy has its transaction.
+    fn start(store: &Store, environment: Environment) -> Result<(Self, u64), Fault> {
+        let (writer, pieces) = mpsc::sync_channel(1);
+        let (started, length) = mpsc::sync_channel(1);
+        let own = store.clone();
         let copy = move || {
-            let mut writer = File::from(OwnedFd::from(writer));
-            let copied = store.shared.options.flush.copy(&environment, &mut writer);
-            copied.inspect_err(|fault| store.report_damage(fault))
+            let mut on_start = |bytes| started.send(bytes).expect("the caller waits for this");
+            let flush = &own.shared.options.flush;
+            let copied = flush.copy(&environment, &mut PipeWriter(writer), &mut on_start);
+            copied.inspect_err(|fault| own.report_damage(fault))
         };
-        Ok(Self { reader, writer: Some(thread.spawn(copy)?) })
+
+        let thread = thread::Builder::new().name(format!("copy-{}", store.group()));
+        let writer = thread.spawn(copy).or_fault("start copy", store.directory())?;
+        let mut pipe =
+            Self { pieces: Some(pieces), current: Cursor::default(), writer: Some(writer) };
+        match length.recv() {
+            Ok(bytes) => Ok((pipe, bytes)),
+            Err(_) => Err(pipe.join().expect_err("a copy that never starts has failed")),
+        }
+    }
+
+    /// Waits for the thread, and returns its result the first time.
+    fn join(&mut self) -> Result<(), Fault> {
+        let Some(writer) = self.writer.take() else { return Ok(()) };
+        writer.join().expect("the copy thread does not panic")
     }
 }
 
 impl Read for Pipe {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let bytes = self.reader.read(buffer)?;
-        if let Some(writer) = self.writer.take_if(|_| bytes == 0 && !buffer.is_empty()) {
-            writer.join().expect("the copy thread does not panic")?;
+        if self.current.position() == self.current.get_ref().len() as u64 {
+            match self.pieces.iter().flatten().find(|piece| !piece.is_empty()) {
+                Some(piece) => self.current = Cursor::new(piece),
+                None => self.join()?,
+            }
         }
-        Ok(bytes)
+        self.current.read(buffer)
     }
 }
 
 impl Drop for Pipe {
-    /// Drains the pipe, because LMDB has no call that stops a copy.
     fn drop(&mut self) {
-        let _unwanted = io::copy(self, &mut io::sink());
+        self.pieces = None;
+        let _unwanted = self.join();
+    }
+}
+
+impl Write for PipeWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.send(bytes.to_vec()).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

@@ -76,7 +76,7 @@ use thread::{Done, Message, StateWorker};
 
 pub use crate::machine::Entry;
 pub use copy::StateCopy;
-pub use options::{Driver, LogWatermark, MAP_BYTES_DEFAULT, OnFault, OpenOptions};
+pub use options::{Driver, LogWatermark, OnFault, OpenOptions};
 pub use receive::{AcceptedCopy, IncomingCopy};
 
 /// Divides the timestamps of a log into the periods of [`Store::next_period`].

@@ -8,7 +8,7 @@ use failpoints::CrashPoint;
 
 use super::recovery::{self, OpenError};
 use super::{Driver, OpenOptions};
-use crate::data::verify::parallel;
+use crate::data::verify::one_pass;
 use crate::files::folder::Folder;
 use crate::files::step::Steps;
 use crate::format::system::{self, AppliedPosition, FORMAT};
@@ -43,9 +43,15 @@ pub(super) fn open(
     folder.prepare()?;
     let was_durable = recovery::enter(folder, &options.marker(), steps)?;
     let snapshots = SnapshotStore::scan(folder, options.cluster, options.group)?;
-    let context =
-        InstallContext { folder, snapshots: &snapshots, map_bytes: options.map_bytes, steps };
-    let (mut environment, mut tables, mut position) = open_environment(folder, options)?;
+    let context = InstallContext {
+        folder,
+        snapshots: &snapshots,
+        map_bytes: options.map_bytes,
+        reserve_bytes: options.reserve_bytes(),
+        steps,
+    };
+    let (mut environment, mut is_sound) = open_environment(folder, options)?;
+    let (mut tables, mut position) = take_ownership(folder, options, &environment)?;
     steps.reach(CrashPoint::StateSynced)?;
     if !was_durable {
         recovery::mark_durable(folder, &options.marker())?;
@@ -54,6 +60,7 @@ pub(super) fn open(
 
     if let Some(prepared) = prepare_newer(&context, &position)? {
         (environment, tables) = replace(folder, options, &prepared)?;
+        is_sound = true;
         position = prepared.position;
         let snapshot = prepared.snapshot.map(|file| file.name());
         tracing::info!(snapshot, index = ?position.last, "state rebuilt");
@@ -65,8 +72,8 @@ pub(super) fn open(
     let txn = tables.load(&environment)?;
     let memtable = Arc::clone(txn.memtable());
     let rows = RowTable::load(&tables, &txn)?;
-    if !options.is_verified {
-        parallel::expect_sound(&View::new(txn, rows.frozen()), &environment)?;
+    if !is_sound {
+        View::new(txn, rows.frozen()).expect_sound()?;
     }
     Ok(Opened { snapshots, environment, memtable, rows, position })
 }
@@ -118,17 +125,34 @@ pub(super) fn replace(
     Ok((environment, tables))
 }
 
-/// Opens and syncs the environment. Records the owner in a new one, and checks it in any other.
-fn open_environment(
+/// Opens the environment, and checks its pages. Returns whether its rows are known to be sound.
+/// Otherwise a snapshot may still replace them.
+fn open_environment(folder: &Folder, options: &OpenOptions) -> Result<(Environment, bool), Fault> {
+    let settings = environment_options(options);
+    if options.is_verified {
+        return Ok((Environment::open_checked(folder.path(), &settings)?, true));
+    }
+
+    let environment = Environment::open_unchecked(folder.path(), &settings)?;
+    let is_sound = match Tables::open(&environment)? {
+        Some(tables) => {
+            one_pass::check(&environment, &tables, None, options.reserve_bytes())?.is_some()
+        }
+        None => environment.check_cached_pages().map(|_| true)?,
+    };
+    Ok((environment, is_sound))
+}
+
+/// Records the owner in a new environment, and checks it in any other. Then syncs the environment.
+fn take_ownership(
     folder: &Folder,
     options: &OpenOptions,
-) -> Result<(Environment, Arc<Tables>, AppliedPosition), OpenError> {
+    environment: &Environment,
+) -> Result<(Arc<Tables>, AppliedPosition), OpenError> {
     let path = folder.path();
-    let open = if options.is_verified { Environment::open_checked } else { Environment::open };
-    let environment = open(path, &environment_options(options))?;
-    let tables = Tables::create(&environment)?;
+    let tables = Tables::create(environment)?;
 
-    let mut txn = RwTxn::direct(&environment)?;
+    let mut txn = RwTxn::direct(environment)?;
     let own = options.origin();
     match system::read_origin(&tables, &txn)? {
         None => system::write_origin(&tables, &mut txn, &own)?,
@@ -149,8 +173,8 @@ fn open_environment(
     txn.commit().or_fault("record state owner", path)?;
 
     // A killed process may have left its last commit in the page cache.
-    options.flush.sync(&environment)?;
+    options.flush.sync(environment)?;
     folder.sync()?;
     environment.trim()?;
-    Ok((environment, tables, position))
+    Ok((tables, position))
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use api::{ClusterId, GroupId, Incarnation};
 use disk::Fault;
-use space::Thresholds;
+use space::{Thresholds, Work};
 
 use super::recovery::Marker;
 use crate::files::flush::{Flush, LmdbFlush};
 use crate::format::system::{FORMAT, Origin};
 
-/// The default size of the environment's memory map. It reserves address space, not disk space.
-pub const MAP_BYTES_DEFAULT: usize = 64 << 30;
+/// The size of the memory map for tools and tests. A node has the setting `storage.map_size`.
+const MAP_BYTES_DEFAULT: usize = 64 << 30;
 
 /// Twice the largest `storage.map_size`, which no state exceeds. This node's own setting is
 /// irrelevant, because it must accept a snapshot from a peer with a larger one.
@@ -104,6 +104,11 @@ impl OpenOptions {
             on_fault: Arc::new(|fault| tracing::error!(%fault, "state store failed")),
             on_damaged_snapshot: None,
         }
+    }
+
+    /// The free disk space that scratch files must leave.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.thresholds.stops_at(Work::Copy)
     }
 
     /// Returns the owner that the environment must have.

@@ -168,6 +168,7 @@ impl Shared {
             folder: &self.folder,
             snapshots: &self.snapshots,
             map_bytes: self.options.map_bytes,
+            reserve_bytes: self.options.reserve_bytes(),
             steps: &self.steps,
         }
     }

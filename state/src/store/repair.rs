@@ -174,6 +174,12 @@ impl Repair {
 
     fn context(&self) -> InstallContext<'_> {
         let Self { folder, snapshots, options, steps } = self;
-        InstallContext { folder, snapshots, map_bytes: options.map_bytes, steps }
+        InstallContext {
+            folder,
+            snapshots,
+            map_bytes: options.map_bytes,
+            reserve_bytes: options.reserve_bytes(),
+            steps,
+        }
     }
 }

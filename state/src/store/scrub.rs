@@ -1,31 +1,23 @@
 //! Verifies the stored data of a running group in the background.
 //!
-//! A pass reads everything once, in steps: the environment's pages, the small tables, each shard,
-//! the dedup table, and the snapshots. Each step uses one view, so counts and digests are compared
-//! with the rows of the same instant, and a view stays open only as long as one shard takes. Any
+//! A pass first compares the page cache with the device, because everything else is read through
+//! that cache. It then checks the pages and the rows of the last checkpoint, and the snapshots. Any
 //! corruption is a fault, and stops the store (G4). Only a snapshot can be deleted instead.
-//!
-//! Rows are read through the page cache, so the pass begins by comparing that with the device.
 //!
 //! # Limits
 //!
-//! A step covers a part of that [`Sweep`], one shard, [`STEP_REQUESTS`] dedup rows, one snapshot,
-//! or the pages of the whole environment. The page check blocks the reuse of freed pages for as
-//! long as a snapshot's copy does.
+//! A step covers a part of that [`Sweep`], one snapshot, or the whole environment. That check
+//! blocks the reuse of freed pages for as long as a snapshot's copy does.
 
 use std::path::{Path, PathBuf};
 
-use api::ShardId;
 use disk::Fault;
 use disk::pages::Sweep;
 
 use super::recovery;
 use super::{Shared, Store};
-use crate::data::verify::{self, VerifyReport};
+use crate::data::verify::one_pass;
 use crate::snapshot::{BadSnapshot, SnapshotFile, file, store};
-
-/// How many dedup rows one step reads.
-pub const STEP_REQUESTS: u64 = 4_096;
 
 const OPERATION: &str = "scrub state";
 
@@ -39,12 +31,7 @@ pub struct Pass {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum At {
     #[default]
-    Pages,
-    Small,
-    /// The shards from this one on.
-    Shard(ShardId),
-    /// The dedup rows after this key.
-    Requests(Option<Vec<u8>>),
+    State,
     /// The snapshots, except these files, which were already read.
     Snapshots(Vec<PathBuf>),
     End,
@@ -60,10 +47,7 @@ impl Pass {
 impl Store {
     /// Estimates the number of steps in a pass.
     pub fn scrub_steps(&self) -> Result<u64, Fault> {
-        let view = self.view()?;
-        let shards = view.owned_shards()?.len() as u64;
-        let sweep = Sweep::steps(self.usage()?.file_bytes);
-        Ok(3 + sweep + shards + view.request_rows()? / STEP_REQUESTS)
+        Ok(Sweep::steps(self.usage()?.file_bytes) + 2)
     }
 
     /// Runs the next step of a pass. Returns the number of rows read. A transport error does not
@@ -104,53 +88,36 @@ impl Store {
 
     /// Verifies all pages and rows in one step.
     pub(super) fn verify_now(&self) -> Result<(), Fault> {
-        let pages = self.shared.gate.environment()?.check_cached_pages();
-        let verified = pages.and_then(|_| self.view()?.expect_sound());
-        verified.map_err(|fault| recovery::advised(fault, self.group()))
+        let verified = verify_state(&self.shared, None);
+        verified.map(drop).map_err(|fault| recovery::advised(fault, self.group()))
     }
 }
 
 fn step(shared: &Shared, pass: &mut Pass) -> Result<u64, Fault> {
-    let mut report = VerifyReport::default();
-    let next = match pass.at.clone() {
-        At::Pages => check_pages(shared, &mut pass.sweep)?,
-        At::Small => {
-            verify::verify_sealed(&shared.gate.view()?, &mut report)?;
-            At::Shard(ShardId(0))
-        }
-        At::Shard(from) => {
-            let view = shared.gate.view()?;
-            match view.shard_from(from)? {
-                None => At::Requests(None),
-                Some(shard) => {
-                    view.verify_shard(shard, &mut report)?;
-                    shard.0.checked_add(1).map(ShardId).map_or(At::Requests(None), At::Shard)
-                }
+    let mut rows = 0;
+    match pass.at.clone() {
+        At::State => {
+            pass.sweep.step(&shared.folder.data())?;
+            if pass.sweep.is_over() {
+                rows = verify_state(shared, Some(&pass.sweep))?;
+                pass.at = At::Snapshots(Vec::new());
             }
         }
-        At::Requests(after) => {
-            let view = shared.gate.view()?;
-            let last = verify::verify_dedup(&view, after.as_deref(), STEP_REQUESTS, &mut report)?;
-            last.map_or(At::Snapshots(Vec::new()), |last| At::Requests(Some(last)))
-        }
-        At::Snapshots(read) => check_snapshot(shared, read)?,
-        At::End => At::End,
-    };
-
-    let report = report.into_fault(OPERATION, shared.folder.path())?;
-    pass.at = next;
-    Ok(report.rows_read)
+        At::Snapshots(read) => pass.at = check_snapshot(shared, read)?,
+        At::End => {}
+    }
+    Ok(rows)
 }
 
-/// Continues the sweep, and checks the pages once it is over.
-fn check_pages(shared: &Shared, sweep: &mut Sweep) -> Result<At, Fault> {
-    sweep.step(&shared.folder.data())?;
-    if !sweep.is_over() {
-        return Ok(At::Pages);
-    }
-
-    shared.gate.environment()?.check_swept_pages(sweep)?;
-    Ok(At::Small)
+/// Verifies all pages and rows. Returns the number of rows read.
+fn verify_state(shared: &Shared, sweep: Option<&Sweep>) -> Result<u64, Fault> {
+    let (environment, tables) = shared.gate.tables()?;
+    let reserve_bytes = shared.options.reserve_bytes();
+    let report = match one_pass::check(&environment, &tables, sweep, reserve_bytes)? {
+        Some(report) => report,
+        None => shared.gate.view()?.verify()?.into_fault(OPERATION, shared.folder.path())?,
+    };
+    Ok(report.rows_read)
 }
 
 /// Verifies one snapshot file that is not in `read`, even if the store no longer uses it.

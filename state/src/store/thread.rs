@@ -425,6 +425,7 @@ impl StateWorker {
         }
 
         let environment = shared.gate.close().filter(|_| !shared.health.has_failed());
+        environment.iter().for_each(Environment::interrupt_checks);
         // Views may outlive the store. That is safe, because nothing writes any more.
         if !environment.ok_or_else(|| shared.health.gone())?.close(shared.options.drain_timeout) {
             tracing::warn!(%path, "state closed while views are open");

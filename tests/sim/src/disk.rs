@@ -391,8 +391,13 @@ impl state::Flush for HangingFlush {
         self.flush.sync(environment)
     }
 
-    fn copy(&self, environment: &Environment, to: &mut fs::File) -> Result<(), Fault> {
-        self.flush.copy(environment, to)
+    fn copy(
+        &self,
+        environment: &Environment,
+        to: &mut dyn io::Write,
+        on_start: &mut dyn FnMut(u64),
+    ) -> Result<(), Fault> {
+        self.flush.copy(environment, to, on_start)
     }
 
     fn would_block(&self) -> bool {

@@ -26,14 +26,17 @@ mod recent;
 mod replay;
 mod sector;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use api::GroupId;
 use bytes::Bytes;
 use disk::environment::DATA_FILE;
 use disk::{Fault, FileUsage, pages};
+use openraft::RaftTypeConfig;
 use parking_lot::Mutex;
 
 use self::base::{Base, Checkpoint, JournalState};
@@ -42,6 +45,8 @@ pub use self::journal::FILE as JOURNAL_FILE;
 use self::journal::Journal;
 use self::recent::{Recent, Rows};
 use self::replay::Replay;
+use crate::checked::{CheckedRun, RunFinder};
+use crate::codec::Codec;
 use crate::identity::ADVICE;
 use crate::key::Key;
 use crate::store::{Change, ReadFile, Store, Table, Visit};
@@ -59,6 +64,8 @@ pub struct LmdbStore {
     writing: Mutex<Option<Writing>>,
     recent: Arc<Recent>,
     base: Arc<Base>,
+    /// Locked to take one of them.
+    checked_runs: Mutex<BTreeMap<GroupId, CheckedRun>>,
 }
 
 #[derive(Debug)]
@@ -73,11 +80,27 @@ struct Writing {
 impl LmdbStore {
     /// Opens the environment, which is created if missing, and replays its journal.
     pub fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
-        Self::open_writable(path, map_bytes).map_err(|fault| fault.advise(ADVICE))
+        let base = Base::open(path, map_bytes, &mut |_, _| {});
+        base.and_then(Self::replay).map_err(|fault| fault.advise(ADVICE))
     }
 
-    fn open_writable(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
-        let base = Arc::new(Base::open(path, map_bytes)?);
+    /// Like [`open`](Self::open), and verifies the entries while it checks their pages. Groups that
+    /// are opened with the same `codec` then need not read them again.
+    pub fn open_with<C: RaftTypeConfig>(
+        path: &Path,
+        map_bytes: usize,
+        codec: &impl Codec<C>,
+    ) -> Result<Self, Fault> {
+        let mut runs = RunFinder::new(codec);
+        let base = Base::open(path, map_bytes, &mut |key, record| runs.add(key, record));
+        let store = base.and_then(Self::replay).map_err(|fault| fault.advise(ADVICE))?;
+        *store.checked_runs.lock() = runs.finish();
+        Ok(store)
+    }
+
+    fn replay(base: Base) -> Result<Self, Fault> {
+        let base = Arc::new(base);
+        let path = &base.path().to_owned();
         let checkpointed = base.view()?.checkpointed()?;
         let salt = checkpointed.map_or_else(rand::random, |checkpointed| checkpointed.salt);
         let Replay { batches, damage } = replay::read(path, checkpointed)?;
@@ -98,7 +121,12 @@ impl LmdbStore {
         let recent = Arc::new(Recent::default());
         let checkpointer = Checkpointer::start(Arc::clone(&base), Arc::clone(&recent), salt)?;
         let writing = Writing { journal: Journal::open(path, salt)?, checkpointer, salt, last };
-        Ok(Self { writing: Mutex::new(Some(writing)), recent, base })
+        Ok(Self {
+            writing: Mutex::new(Some(writing)),
+            recent,
+            base,
+            checked_runs: Mutex::default(),
+        })
     }
 
     /// Removes a damaged environment in `path`. Only for a log that was never used: a crash can
@@ -137,7 +165,10 @@ impl LmdbStore {
         };
 
         let recent = Arc::new(Recent::new(batches));
-        Ok((Self { writing: Mutex::new(None), recent, base }, damage))
+        Ok((
+            Self { writing: Mutex::new(None), recent, base, checked_runs: Mutex::default() },
+            damage,
+        ))
     }
 
     fn write(&self, open: &mut Writing, changes: &[Change]) -> Result<(), Fault> {
@@ -199,6 +230,10 @@ impl Store for LmdbStore {
     fn scan(&self, table: Table, from: &Key, to: &Key, visit: &mut Visit<'_>) -> Result<(), Fault> {
         let (view, rows) = self.recent.view(&self.base, table, (from, to))?;
         view.scan(table, (from, to), &rows, visit)
+    }
+
+    fn take_checked_run(&self, gid: GroupId) -> Option<CheckedRun> {
+        self.checked_runs.lock().remove(&gid)
     }
 
     fn check_pages(&self) -> Result<(), Fault> {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 use wal::inspect::{Inspector, ProblemKind};
 use wal::key::{Fact, Key};
-use wal::{LmdbStore, OpenError, Options, Wal};
+use wal::{Driver, LmdbStore, OpenError, Options, Wal};
 
 use crate::binding::{Plain, entry, log_id, vote};
 use crate::harness::{MAP_BYTES, identity, no_fault, options};
@@ -62,8 +62,10 @@ fn flip_in_file(dir: &Path, text: &str) {
     hits.iter().for_each(|at| open.write_all_at(&[file[*at] ^ 0x01], *at as u64).unwrap());
 }
 
+/// Opens the log as a node does, which verifies the entries while it checks their pages.
 fn open_group(dir: &Path, options: Options) -> Result<(), Fault> {
-    let wal = Wal::open(dir, identity(1), options, no_fault).unwrap();
+    let store = Arc::new(LmdbStore::open_with(dir, MAP_BYTES, &Plain).unwrap());
+    let wal = Wal::on_store(store, identity(1), options, Driver::Thread, no_fault).unwrap();
     let opened = wal.group(GID, Plain).map(drop);
     wal.close().unwrap();
     opened
@@ -77,6 +79,16 @@ async fn a_bit_flipped_through_lmdb_is_found() {
         let fault = open_group(dir.path(), options()).unwrap_err();
         assert!(fault.is_corruption(), "{fault}");
         assert!(fault.to_string().contains("group 3: entry 9"), "{fault}");
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_entry_is_found_although_intact_ones_follow() {
+    for index in [0, 5, 8] {
+        let dir = closed_log().await;
+        flip_through_lmdb(dir.path(), "log", &Key::entry(GID, index), 9);
+        let fault = open_group(dir.path(), options()).unwrap_err();
+        assert!(fault.to_string().contains(&format!("group 3: entry {index}")), "{fault}");
     }
 }
 

@@ -51,7 +51,9 @@ impl Disk {
     pub(crate) fn open(&self) -> Arc<dyn Store> {
         match self {
             Self::Memory(store) => Arc::new(store.clone()),
-            Self::Lmdb(dir) => Arc::new(LmdbStore::open(dir.path(), MAP_BYTES).unwrap()),
+            Self::Lmdb(dir) => {
+                Arc::new(LmdbStore::open_with(dir.path(), MAP_BYTES, &Plain).unwrap())
+            }
         }
     }
 }

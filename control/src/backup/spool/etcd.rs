@@ -1,7 +1,6 @@
 //! Spools an ordered collection as an etcd snapshot. Each frame is one blob of it.
 
-use std::mem;
-use std::path::PathBuf;
+use std::error::Error;
 use std::sync::{Arc, Weak};
 
 use bytes::BufMut;
@@ -10,30 +9,22 @@ use tonic::Status;
 
 use ::backup::etcd::SnapshotWriter;
 use api::backup::LAST_FRAME;
-use api::limits::{ETCD_SNAPSHOTS_MAX, ETCD_SNAPSHOTS_PER_STORE_MAX, RANGE_ROWS_MAX, SHARDS};
+use api::limits::{ETCD_SNAPSHOTS_MAX, ETCD_SNAPSHOTS_PER_STORE_MAX, SHARDS};
 use api::query::{Query, Read, ReadOutput, Reply};
-use api::row::{KeyRange, LeaseId, Row};
+use api::row::LeaseId;
 use api::service::RequestError;
-use api::txn::RangeRead;
 use api::wire::peer;
 use api::{CollectionId, GroupId, ShardId, ShardSet};
-use node::Node;
+use disk::Fault;
 use raft::group::Group;
+use space::Work;
 use state::View;
-use state::data::backup::Selection;
+use state::data::by_revision::{RowsByRevision, Step};
 
 use super::Spools;
-use super::export::CheckedExport;
 use super::frames::{Chunk, Encoder, Fallible, READ_BYTES};
-use super::sort::{RevisedKey, SortedKeys, Sorter};
 use crate::backup::cut::Timeouts;
 use crate::backup::unavailable;
-
-/// The memory in which a snapshot sorts keys by revision. More keys need a file.
-const SORT_BYTES: usize = 16 << 20;
-
-/// About how much of the store is read in one step of listing its keys.
-const LIST_BYTES: u64 = 16 << 20;
 
 /// The snapshots that this node spools. They do not count as backups, so that the clients of a
 /// store cannot hold up the operator.
@@ -80,24 +71,11 @@ struct SnapshotEncoder {
     source: CollectionView,
     writer: SnapshotWriter,
     stage: Stage,
-    node: Arc<Node>,
-    sort_path: PathBuf,
 }
 
 enum Stage {
-    /// etcd's format has no digests, so the shard is compared with its own before it is encoded.
-    Check {
-        export: Box<CheckedExport>,
-        page: RangeRead,
-    },
-    Keys {
-        sorter: Sorter,
-        page: RangeRead,
-    },
-    Rows(SortedKeys),
-    Leases {
-        after: Option<LeaseId>,
-    },
+    Rows(Box<RowsByRevision>),
+    Leases { after: Option<LeaseId> },
     End,
 }
 
@@ -127,23 +105,9 @@ pub(in crate::backup) async fn start(
     let slot = spools.etcd_slots.take(Slot { collection, file_bytes });
     let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are running"))?;
 
-    let limit = (LIST_BYTES * stats.rows / stats.bytes.max(1)).clamp(1, RANGE_ROWS_MAX as u64);
-    let limit = u32::try_from(limit).expect("a page has few rows");
-    let page = RangeRead { range: KeyRange::default(), revision: None, limit, keys_only: true };
-    let selection = Selection {
-        shards: [shard].into_iter().collect(),
-        next_collection: CollectionId(collection.0.saturating_add(1)),
-        ..Selection::default()
-    };
-    let export = CheckedExport::new(&group.store, &source.view, selection).without_requests();
-    let encoder = Box::new(SnapshotEncoder {
-        source,
-        writer,
-        stage: Stage::Check { export: Box::new(export), page },
-        node: Arc::clone(&spools.node),
-        sort_path: spools.node.options.data.join(format!("spool-{}-keys", key.0)),
-    });
-
+    let reserve_bytes = spools.node.space.thresholds.stops_at(Work::Write);
+    let rows = RowsByRevision::new(&source.view, shard, collection, reserve_bytes);
+    let encoder = Box::new(SnapshotEncoder { source, writer, stage: Stage::Rows(Box::new(rows)) });
     super::start(spools, group, key, encoder, Some(slot)).await?;
     Ok(peer::Exported { revision, file_bytes })
 }
@@ -154,47 +118,17 @@ impl CollectionView {
         let query = Query { collection: self.collection, shards, read };
         Ok(self.view.query(&query)?.map_err(RequestError::from)?)
     }
-
-    fn row(&self, sorted: &RevisedKey) -> Fallible<Row> {
-        let row = self.view.get(self.shard, self.collection, &sorted.key)??;
-        Ok(row.filter(|row| row.version == sorted.revision).ok_or("the sorted keys are damaged")?)
-    }
 }
 
 impl SnapshotEncoder {
-    /// Checks some rows, lists a page of keys, or encodes a row or a page of leases.
-    fn step(&mut self) -> Fallible<()> {
-        let Self { source, writer, stage, node, sort_path } = self;
+    /// Lists some keys, or encodes a row or a page of leases. Returns false after the former.
+    fn step(&mut self) -> Fallible<bool> {
+        let Self { source, writer, stage } = self;
         match stage {
-            Stage::Check { export, page } => {
-                if export.next_part(&source.view)?.is_none() {
-                    *stage = Stage::Keys { sorter: Sorter::default(), page: page.clone() };
-                }
-            }
-            Stage::Keys { sorter, page } => {
-                let found = source.read(Read::Rows(page.clone()))?.found;
-                let ReadOutput::Rows { rows, more } = found else {
-                    unreachable!("a result matches its read")
-                };
-                for row in &rows {
-                    sorter.push(RevisedKey { revision: row.version, key: (*row.key).into() });
-                }
-
-                let Some(last) = rows.last().filter(|_| more) else {
-                    *stage = Stage::Rows(mem::take(sorter).finish()?);
-                    return Ok(());
-                };
-                page.range = KeyRange::default().after(&last.key);
-
-                if sorter.memory_bytes() >= SORT_BYTES {
-                    // The last measurement of the disk may not include the earlier runs.
-                    require_space(node, sorter.file_bytes() + SORT_BYTES as u64)?;
-                    sorter.spill(sort_path)?;
-                }
-            }
-            Stage::Rows(keys) => match keys.pop()? {
-                Some(key) => writer.add_row(source.row(&key)?),
-                None => {
+            Stage::Rows(rows) => match rows.step(&source.view).map_err(advised)? {
+                Step::Listed => return Ok(false),
+                Step::Row(row) => writer.add_row(row),
+                Step::End => {
                     writer.end_rows();
                     *stage = Stage::Leases { after: None };
                 }
@@ -214,7 +148,7 @@ impl SnapshotEncoder {
             }
             Stage::End => {}
         }
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -232,9 +166,8 @@ impl Encoder for SnapshotEncoder {
                 return Ok(Chunk { frames: frames.into(), is_last: true });
             }
 
-            self.step()?;
-            // Checking and listing add no frames, but the spool must be able to stop them.
-            if matches!(self.stage, Stage::Check { .. } | Stage::Keys { .. }) {
+            // Listing adds no frames, but the spool must be able to stop it.
+            if !self.step()? {
                 break;
             }
         }
@@ -242,9 +175,9 @@ impl Encoder for SnapshotEncoder {
     }
 }
 
-fn require_space(node: &Node, bytes: u64) -> Result<(), &'static str> {
-    if !node.space.fits(space::Work::Write, bytes) {
-        return Err("the disk has no space to sort the keys; free some, or use `rdbctl backup`");
+fn advised(fault: Fault) -> Box<dyn Error> {
+    if fault.is_disk_full() {
+        return "the disk has no space to sort the keys; free some, or use `rdbctl backup`".into();
     }
-    Ok(())
+    fault.into()
 }

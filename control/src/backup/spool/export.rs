@@ -29,11 +29,6 @@ impl CheckedExport {
         }
     }
 
-    /// Leaves out the dedup items.
-    pub(super) fn without_requests(self) -> Self {
-        Self { export: self.export.without_requests(), ..self }
-    }
-
     /// Returns the next part from the same view, or `None` after the last one.
     pub(super) fn next_part(&mut self, view: &View) -> Result<Option<Part>, Fault> {
         let Some(part) = self.export.next_part(view)? else { return Ok(None) };

@@ -60,7 +60,7 @@ impl FileSpool {
 }
 
 /// Creates a file and removes its name, so that its space is freed even after a crash.
-pub(super) fn create_unlinked(path: &Path) -> io::Result<File> {
+fn create_unlinked(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
     fs::remove_file(path).map(|()| file)
 }

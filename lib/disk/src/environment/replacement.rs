@@ -30,7 +30,7 @@ impl Replacement {
 
     /// Like [`Self::open`], for an environment that is already open in its staging directory.
     pub fn new(staged: Environment, target: &Path) -> Self {
-        let environment = Environment { heed: staged.heed, path: target.to_owned() };
+        let environment = Environment { path: target.to_owned(), ..staged };
         Self { environment, staging: staged.path }
     }
 

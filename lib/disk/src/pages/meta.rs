@@ -4,11 +4,11 @@
 //! The free list confirms this: the newest transaction must have freed the previous one's root.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::FileExt;
 
 use super::damage::{Damage, expect};
-use super::field::{u16_at, u32_at, u64_at};
+use super::field::{put, u16_at, u32_at, u64_at};
 use super::source::HEADER_BYTES;
 use crate::read;
 
@@ -24,6 +24,9 @@ pub(super) const NO_PAGE: u64 = u64::MAX;
 
 /// The size of a tree descriptor.
 pub(super) const TREE_BYTES: usize = 48;
+
+/// Where a tree descriptor has its root.
+pub(super) const ROOT_AT: usize = 40;
 
 /// The deepest tree that LMDB can traverse.
 const DEPTH_MAX: u16 = 32;
@@ -54,6 +57,17 @@ pub(super) struct Tree {
 }
 
 impl Tree {
+    const EMPTY: Self = Self {
+        pad: 0,
+        flags: 0,
+        depth: 0,
+        branches: 0,
+        leaves: 0,
+        overflows: 0,
+        entries: 0,
+        root: NO_PAGE,
+    };
+
     /// Parses a descriptor that is stored on page `number`.
     pub(super) fn read(bytes: &[u8], number: u64) -> Result<Self, Damage> {
         let tree = Self {
@@ -64,7 +78,7 @@ impl Tree {
             leaves: u64_at(bytes, 16),
             overflows: u64_at(bytes, 24),
             entries: u64_at(bytes, 32),
-            root: u64_at(bytes, 40),
+            root: u64_at(bytes, ROOT_AT),
         };
         let depth = tree.depth;
         expect(depth <= DEPTH_MAX, number, || format!("invalid tree depth {depth}"))?;
@@ -73,6 +87,18 @@ impl Tree {
             format!("tree depth {depth} does not match root page {}", tree.root)
         })?;
         Ok(tree)
+    }
+
+    fn to_bytes(self) -> Vec<u8> {
+        let counts = [self.branches, self.leaves, self.overflows, self.entries, self.root];
+        let counts = counts.map(u64::to_ne_bytes);
+        let shape = [self.flags, self.depth].map(u16::to_ne_bytes);
+        [&self.pad.to_ne_bytes(), shape.as_flattened(), counts.as_flattened()].concat()
+    }
+
+    /// The number of the tree's pages.
+    pub(super) fn pages(&self) -> u64 {
+        self.branches.saturating_add(self.leaves).saturating_add(self.overflows)
     }
 
     /// Checks that the tree has plain byte keys, as all tables and the table of tables do.
@@ -155,6 +181,31 @@ impl Meta {
         file.sync_data()
     }
 
+    /// Returns both meta pages of a compacted copy, in which the main tree ends at `last_page`.
+    pub(super) fn for_copy(&self, last_page: u64) -> Vec<u8> {
+        // The free list's descriptor also holds the page size.
+        let free = Tree { pad: self.free.pad, flags: self.free.flags, ..Tree::EMPTY };
+        let new = Self { free, main: Tree::EMPTY, last_page: 1, transaction: 0, ..*self };
+
+        let root = if self.main.root == NO_PAGE { NO_PAGE } else { last_page };
+        let filled = Self { main: Tree { root, ..self.main }, last_page, transaction: 1, ..new };
+        [new.to_page(), filled.to_page()].concat()
+    }
+
+    fn to_page(&self) -> Vec<u8> {
+        let mut page = vec![0; self.page_bytes];
+        put(&mut page, 0, &(self.transaction % 2).to_ne_bytes());
+        put(&mut page, 10, &FLAG.to_ne_bytes());
+        put(&mut page, 16, &MAGIC.to_ne_bytes());
+        put(&mut page, 20, &VERSION.to_ne_bytes());
+        put(&mut page, 32, &self.map_bytes.to_ne_bytes());
+        put(&mut page, 40, &self.free.to_bytes());
+        put(&mut page, 40 + TREE_BYTES, &self.main.to_bytes());
+        put(&mut page, LAST_PAGE_AT, &self.last_page.to_ne_bytes());
+        put(&mut page, LAST_PAGE_AT + 8, &self.transaction.to_ne_bytes());
+        page
+    }
+
     /// Whether this transaction came right after `older`.
     pub(super) fn follows(&self, older: &Self) -> bool {
         older.transaction.checked_add(1) == Some(self.transaction)
@@ -220,20 +271,6 @@ impl Metas {
         own.expect_usable()?;
         Ok((own, other))
     }
-}
-
-/// Reads the two meta pages of a compacted copy, and returns them with the length of the copy.
-pub(super) fn read_start(copy: &mut impl Read) -> Result<(Vec<u8>, u64), Damage> {
-    let mut bytes = vec![0; META_BYTES];
-    copy.read_exact(&mut bytes).map_err(short)?;
-    let page_bytes = page_bytes(&bytes)?;
-    bytes.resize(2 * page_bytes, 0);
-    let (_read, rest) = bytes.split_at_mut(META_BYTES);
-    copy.read_exact(rest).map_err(short)?;
-    // A copy contains only transaction 1, which uses meta page 1.
-    let meta = Meta::read(bytes.get(page_bytes..).unwrap_or_default(), 1)?;
-    meta.expect_usable()?;
-    Ok((bytes, (meta.last_page + 1) * page_bytes as u64))
 }
 
 /// Reads and validates the file's page size, which is stored on the first page.

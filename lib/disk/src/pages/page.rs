@@ -1,11 +1,15 @@
-//! Parses and checks the nodes of one branch or leaf page.
+//! Parses, checks and rewrites the nodes of one branch or leaf page.
 
 use super::damage::{Damage, expect};
-use super::field::{u16_at, u32_at, u64_at};
+use super::field::{put, u16_at, u32_at, u64_at};
+use super::meta::ROOT_AT;
 use super::source::HEADER_BYTES;
 
 const BRANCH: u16 = 0x01;
 const LEAF: u16 = 0x02;
+
+/// Where a page has its flags. The two bytes before them are unused.
+pub(super) const FLAGS_AT: usize = 10;
 
 /// The size of a node's header, which precedes its key.
 const NODE_BYTES: usize = 8;
@@ -18,7 +22,7 @@ const TREE: u16 = 0x02;
 /// A page whose nodes are known to be in bounds.
 pub(super) struct Page<'b> {
     bytes: &'b [u8],
-    number: u64,
+    pub(super) number: u64,
     pub(super) is_branch: bool,
     pub(super) nodes: usize,
 }
@@ -38,15 +42,6 @@ pub(super) enum Value<'b> {
     Tree(&'b [u8]),
 }
 
-/// Fills the free space of a branch or leaf page with zeros. A page with an invalid header stays as
-/// it is, for the check to report.
-pub(super) fn clear_free_space(bytes: &mut [u8]) {
-    let (lower, upper) = free_space(bytes);
-    if matches!(u16_at(bytes, 10), BRANCH | LEAF) && lower >= HEADER_BYTES {
-        bytes.get_mut(lower..upper).unwrap_or_default().fill(0);
-    }
-}
-
 /// Returns the end of a page's node offsets and the start of its nodes.
 pub(super) fn free_space(bytes: &[u8]) -> (usize, usize) {
     (u16_at(bytes, 12).into(), u16_at(bytes, 14).into())
@@ -61,7 +56,7 @@ impl<'b> Page<'b> {
     ) -> Result<Self, Damage> {
         let own = u64_at(bytes, 0);
         expect(own == number, number, || format!("header has page number {own}"))?;
-        let flags = u16_at(bytes, 10);
+        let flags = u16_at(bytes, FLAGS_AT);
         expect(matches!(flags, BRANCH | LEAF), number, || format!("invalid flags {flags:#x}"))?;
         let (lower, upper) = free_space(bytes);
         let bounds = HEADER_BYTES <= lower && lower <= upper && upper <= bytes.len();
@@ -117,6 +112,13 @@ impl<'b> Page<'b> {
         Ok((at, length))
     }
 
+    /// Checks that the page can be the root of a subtree with this many levels (1 for a leaf).
+    pub(super) fn expect_levels(&self, levels: u16) -> Result<(), Damage> {
+        expect(self.is_branch == (levels > 1), self.number, || {
+            format!("wrong page type for a subtree of {levels} levels")
+        })
+    }
+
     fn at(&self, index: usize) -> usize {
         usize::from(u16_at(self.bytes, HEADER_BYTES + 2 * index))
     }
@@ -139,6 +141,11 @@ impl<'b> Page<'b> {
         u64::from(high) << 32 | u64::from(low)
     }
 
+    /// Returns the child pages of a branch.
+    pub(super) fn children(&self) -> Vec<u64> {
+        (0..self.nodes).map(|index| self.child(index)).collect()
+    }
+
     /// Returns the key and value of a leaf node.
     pub(super) fn leaf(&self, index: usize) -> (&'b [u8], Value<'b>) {
         let at = self.at(index);
@@ -151,5 +158,38 @@ impl<'b> Page<'b> {
             _ => Value::Plain(self.take(from, bytes)),
         };
         (key, value)
+    }
+
+    /// Writes this page as page `number` to `to`, which must be all zeros. Unused bytes stay zero.
+    ///
+    /// `targets` has the new page of each node that refers to one: its child, its overflow value or
+    /// the root of its tree.
+    pub(super) fn write_moved(&self, number: u64, targets: &[Option<u64>], to: &mut [u8]) {
+        let (lower, _) = free_space(self.bytes);
+        put(to, 0, &number.to_ne_bytes());
+        put(to, FLAGS_AT, self.take(FLAGS_AT, lower - FLAGS_AT));
+
+        for (index, target) in targets.iter().enumerate() {
+            let at = self.at(index);
+            let value_at = at + NODE_BYTES + self.key(index).len();
+            put(to, at, self.take(at, value_at - at));
+
+            let target = target.unwrap_or_default();
+            if self.is_branch {
+                let low = u32::try_from(target & u64::from(u32::MAX)).expect("it has 32 bits");
+                let high = u16::try_from(target >> 32).expect("a page number has 48 bits");
+                put(to, at, &low.to_ne_bytes());
+                put(to, at + 4, &high.to_ne_bytes());
+                continue;
+            }
+            match self.leaf(index).1 {
+                Value::Plain(value) => put(to, value_at, value),
+                Value::Overflow { .. } => put(to, value_at, &target.to_ne_bytes()),
+                Value::Tree(described) => {
+                    put(to, value_at, described);
+                    put(to, value_at + ROOT_AT, &target.to_ne_bytes());
+                }
+            }
+        }
     }
 }

@@ -12,7 +12,7 @@ use heed::types::Bytes;
 use super::census::Census;
 use super::damage::Damage;
 use super::meta::{Meta, NO_PAGE, TREE_BYTES, Tree};
-use super::page::{Page, Value};
+use super::page::Value;
 use super::source::Source;
 use crate::environment::{DATA_FILE, LOCK_FILE};
 use crate::fault::{Fault, OrFault};
@@ -133,11 +133,10 @@ impl<'f> Reader<'f> {
     /// Returns the pairs of a leaf. The children of a branch go to `pending`, the first one last.
     fn read(&mut self, number: u64, pending: &mut Vec<u64>) -> Result<Pairs, Damage> {
         self.census.claim(number)?;
-        let mut bytes = Vec::new();
-        self.source.read(number, &mut bytes)?;
-        let page = Page::open(&bytes, number, &mut Vec::new())?;
+        let mut buffer = Vec::new();
+        let page = self.source.read(&[number], &mut buffer)?.pop().expect("one page was read");
         if page.is_branch {
-            pending.extend((0..page.nodes).rev().map(|index| page.child(index)));
+            pending.extend(page.children().into_iter().rev());
             return Ok(Pairs::new());
         }
 
@@ -151,8 +150,7 @@ impl<'f> Reader<'f> {
         match *value {
             Value::Plain(bytes) | Value::Tree(bytes) => Ok(bytes.to_vec()),
             Value::Overflow { page, bytes } => {
-                self.source.run(page, bytes)?;
-                self.source.value(page, bytes)
+                Ok(self.source.read_overflow(page, bytes, &mut Vec::new())?.value.to_vec())
             }
         }
     }

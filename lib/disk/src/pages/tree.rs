@@ -13,12 +13,15 @@ use super::source::Source;
 /// The most named tables accepted. Environments are opened with a far lower limit.
 const TABLES_MAX: usize = 1_000;
 
+/// Receives the key and the value of each row of a table, in order.
+pub type VisitRow<'v> = dyn FnMut(&[u8], &[u8]) + 'v;
+
 /// What the leaves of a tree contain.
 pub(super) enum Leaves<'t> {
-    /// Rows of a table.
-    Rows,
-    /// Table descriptors, which are collected here.
-    Tables(&'t mut Vec<Tree>),
+    /// Rows of a table, which are passed on.
+    Rows(&'t mut VisitRow<'t>),
+    /// Table descriptors, which are collected here with their names.
+    Tables(&'t mut Vec<(Vec<u8>, Tree)>),
     /// Free list records, which have integer keys.
     Free(&'t mut FreeList),
 }
@@ -28,9 +31,8 @@ struct Walk<'w> {
     source: &'w Source<'w>,
     census: &'w mut Census,
     counted: Tree,
-    /// Idle page buffers, kept for reuse.
+    /// Idle buffers, kept for reuse.
     spare: Vec<Vec<u8>>,
-    scratch: Vec<u16>,
 }
 
 /// The half-open range of keys that a page may hold.
@@ -48,9 +50,12 @@ pub(super) fn walk(
     mut leaves: Leaves<'_>,
 ) -> Result<(), Damage> {
     let counted = Tree { branches: 0, leaves: 0, overflows: 0, entries: 0, ..*tree };
-    let mut walk = Walk { source, census, counted, spare: Vec::new(), scratch: Vec::new() };
+    let mut walk = Walk { source, census, counted, spare: Vec::new() };
     if tree.root != NO_PAGE {
-        walk.page(tree.root, tree.depth, Bounds { from: None, below: None }, &mut leaves)?;
+        let all = Bounds { from: None, below: None };
+        for root in source.read(&[tree.root], &mut Vec::new())? {
+            walk.page(&root, tree.depth, all, &mut leaves)?;
+        }
     }
     if walk.counted != *tree {
         return Err(Damage::File(format!("expected {tree:?}, but counted {:?}", walk.counted)));
@@ -59,44 +64,41 @@ pub(super) fn walk(
 }
 
 impl Walk<'_> {
-    /// Walks the subtree at page `number`, which has this many levels (1 for a leaf).
+    /// Walks the subtree at `page`, which has this many levels (1 for a leaf).
     fn page(
         &mut self,
-        number: u64,
+        page: &Page<'_>,
         levels: u16,
         bounds: Bounds<'_>,
         leaves: &mut Leaves<'_>,
     ) -> Result<(), Damage> {
+        let number = page.number;
         self.census.claim(number)?;
-        let mut bytes = self.spare.pop().unwrap_or_default();
-        self.source.read(number, &mut bytes)?;
-        let page = Page::open(&bytes, number, &mut self.scratch)?;
-
-        expect(page.is_branch == (levels > 1), number, || {
-            format!("wrong page type for a subtree of {levels} levels")
-        })?;
+        page.expect_levels(levels)?;
         // LMDB may leave one child in a branch of the free list.
         let least = if page.is_branch && !matches!(leaves, Leaves::Free(_)) { 2 } else { 1 };
         expect(page.nodes >= least, number, || format!("only {} nodes", page.nodes))?;
-        expect_order(&page, number, bounds, leaves)?;
+        expect_order(page, number, bounds, leaves)?;
 
+        let mut buffer = self.spare.pop().unwrap_or_default();
         if page.is_branch {
             self.counted.branches += 1;
-            for index in 0..page.nodes {
+            let children = self.source.read(&page.children(), &mut buffer)?;
+            for (index, child) in children.iter().enumerate() {
                 let from = if index == 0 { bounds.from } else { Some(page.key(index)) };
                 let next = index + 1;
                 let below = if next < page.nodes { Some(page.key(next)) } else { bounds.below };
-                self.page(page.child(index), levels - 1, Bounds { from, below }, leaves)?;
+                self.page(child, levels - 1, Bounds { from, below }, leaves)?;
             }
         } else {
             self.counted.leaves += 1;
             self.counted.entries += page.nodes as u64;
             for index in 0..page.nodes {
-                self.leaf(&page, index, number, leaves)?;
+                self.leaf(page, index, &mut buffer, leaves)?;
             }
         }
 
-        self.spare.push(bytes);
+        self.spare.push(buffer);
         Ok(())
     }
 
@@ -104,38 +106,37 @@ impl Walk<'_> {
         &mut self,
         page: &Page<'_>,
         index: usize,
-        number: u64,
+        buffer: &mut Vec<u8>,
         leaves: &mut Leaves<'_>,
     ) -> Result<(), Damage> {
-        let (key, value) = page.leaf(index);
+        let number = page.number;
         let kind = || format!("node {index} has the wrong type");
-        if let Value::Overflow { page, bytes } = value {
-            let pages = self.source.run(page, bytes)?;
-            self.census.claim_run(page, pages)?;
-            self.counted.overflows += pages;
-        }
+        let (key, value) = page.leaf(index);
+        let is_table = matches!(value, Value::Tree(_));
+        expect(is_table == matches!(leaves, Leaves::Tables(_)), number, kind)?;
 
-        match (leaves, value) {
-            (Leaves::Rows, Value::Plain(_) | Value::Overflow { .. }) => Ok(()),
-            (Leaves::Tables(tables), Value::Tree(described)) => {
-                expect(described.len() == TREE_BYTES, number, kind)?;
-                let tree = Tree::read(described, number)?;
+        let value = match value {
+            Value::Plain(value) | Value::Tree(value) => value,
+            Value::Overflow { page, bytes } => {
+                let overflow = self.source.read_overflow(page, bytes, buffer)?;
+                self.census.claim_run(page, overflow.pages)?;
+                self.counted.overflows += overflow.pages;
+                overflow.value
+            }
+        };
+
+        match leaves {
+            Leaves::Rows(visit) => visit(key, value),
+            Leaves::Free(list) => list.record(u64_at(key, 0), value, self.census)?,
+            Leaves::Tables(tables) => {
+                expect(value.len() == TREE_BYTES, number, kind)?;
+                let tree = Tree::read(value, number)?;
                 tree.expect_plain(number)?;
                 expect(tables.len() < TABLES_MAX, number, || "too many tables".to_owned())?;
-                tables.push(tree);
-                Ok(())
+                tables.push((key.to_vec(), tree));
             }
-            (Leaves::Free(list), Value::Plain(ids)) => {
-                list.record(u64_at(key, 0), ids, self.census)
-            }
-            (Leaves::Free(list), Value::Overflow { page, bytes }) => {
-                let ids = self.source.value(page, bytes)?;
-                list.record(u64_at(key, 0), &ids, self.census)
-            }
-            (Leaves::Rows, Value::Tree(_))
-            | (Leaves::Tables(_), Value::Plain(_) | Value::Overflow { .. })
-            | (Leaves::Free(_), Value::Tree(_)) => expect(false, number, kind),
         }
+        Ok(())
     }
 }
 

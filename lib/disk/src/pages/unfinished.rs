@@ -64,7 +64,8 @@ fn find(file: &File, metas: &Metas) -> Result<Option<Meta>, Damage> {
 
     let transaction = newest.transaction + 1;
     let mut next = Meta { transaction, last_page: NO_PAGE, ..other.clone() };
-    let checked = check_trees(file, &next, &mut FreeList::new(&next, newest), None)?;
+    let source = Source::new(file, next.page_bytes, None)?;
+    let checked = check_trees(&source, &next, &mut FreeList::new(&next, newest))?;
     checked.succession?;
 
     next.last_page = checked.summary.used + checked.summary.free - 1;

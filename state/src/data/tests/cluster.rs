@@ -18,7 +18,6 @@ use bytes::Bytes;
 use super::harness::{Harness, commands};
 use crate::data::lifecycle;
 use crate::data::moves::Stage;
-use crate::data::verify::VerifyReport;
 use crate::dedup::Bounds;
 use crate::format::blob::OTHER_RECORDS;
 use crate::meta::drops::DropStep;
@@ -203,13 +202,11 @@ impl Cluster {
     /// Checks O1, and runs the consistency checks of an open and of a scrub.
     pub(super) fn check(&self) {
         for (gid, group) in &self.groups {
-            let (view, mut report) = (group.view(), VerifyReport::default());
+            let view = group.view();
             for (shard, _) in view.owned_shards().unwrap() {
                 assert_eq!(self.owner(shard.0), *gid, "O1: shard {shard} is served by another");
             }
             group.assert_sound();
-            SHARDS.iter().for_each(|it| view.verify_shard(ShardId(*it), &mut report).unwrap());
-            assert!(report.is_sound(), "{report:?}");
         }
     }
 

@@ -14,7 +14,7 @@ use disk::fault::OrFault;
 use disk::{Environment, Fault};
 use tempfile::TempDir;
 
-use crate::data::verify::{VerifyReport, parallel};
+use crate::data::verify::{VerifyReport, one_pass};
 use crate::dedup::Bounds;
 use crate::machine::Machine;
 use crate::overlay::{Memtable, RoTxn, RwTxn};
@@ -90,7 +90,7 @@ impl Harness {
     pub(super) fn install_copy(&mut self) {
         let dir = tempfile::tempdir().unwrap();
         let mut file = std::fs::File::create(dir.path().join("data.mdb")).unwrap();
-        self.open.as_ref().unwrap().0.copy_to(&mut file).unwrap();
+        self.open.as_ref().unwrap().0.copy_to(&mut file, &mut |_| {}).unwrap();
         let _old = std::mem::replace(&mut self.dir, dir);
         self.reopen();
     }
@@ -122,6 +122,7 @@ impl Harness {
         let results = machine.apply(rows, &mut txn, self.index + 1, payload)?;
         txn.spill().or_fault("write layer", environment.path())?;
         rows.write_back(&mut txn)?;
+        assert_occupancy_is_current(rows, &txn);
         self.memtable = Some(Arc::clone(txn.memtable()));
         txn.commit().unwrap();
         self.index += 1;
@@ -138,6 +139,7 @@ impl Harness {
             machine.apply(rows, &mut txn, index, payload).unwrap();
         }
         rows.write_back(&mut txn).unwrap();
+        assert_occupancy_is_current(rows, &txn);
         txn.commit().unwrap();
         other
     }
@@ -260,12 +262,12 @@ impl Harness {
         }
     }
 
-    /// The scrub's findings, with which the check on several threads must agree.
+    /// The findings of the lookups, with which the check in one pass must agree.
     pub(super) fn verify(&self) -> VerifyReport {
         let view = self.view();
         let report = view.verify().unwrap();
-        let is_sound = parallel::is_sound(&view, &self.open.as_ref().unwrap().0, 3);
-        assert_eq!(is_sound.unwrap_or(false), report.is_sound(), "{:#?}", report.described);
+        let proven = one_pass::check(&self.open.as_ref().unwrap().0, &view.tables, None, 0);
+        assert_eq!(proven.unwrap(), Some(report.clone()).filter(VerifyReport::is_sound));
         report
     }
 
@@ -328,4 +330,14 @@ pub(super) fn commands(commands: &[Command]) -> Content {
 /// What a router would compute, if collections were named after their ids.
 pub(super) fn fingerprint(collection: u32, operation: &Operation) -> Fingerprint {
     operation.fingerprint(&format!("c{collection}"))
+}
+
+/// Tests that damage the tables on purpose may leave nothing to compare with.
+fn assert_occupancy_is_current(rows: &RowTable, txn: &RwTxn<'_>) {
+    let opened = crate::format::row::OPENED.get();
+    if let Ok(loaded) = RowTable::load(&rows.tables, txn) {
+        assert_eq!(rows.summary.occupancy, loaded.summary.occupancy);
+    }
+    // Some tests count the rows that an entry reads.
+    crate::format::row::OPENED.set(opened);
 }

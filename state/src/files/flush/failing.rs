@@ -1,7 +1,7 @@
 //! Wraps a flush so that it fails at a chosen write, for tests and simulation.
 
-use std::fs::File;
 use std::io;
+use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -51,7 +51,12 @@ impl<F: Flush> Flush for FailingFlush<F> {
         self.write(environment.path(), || self.inner.sync(environment))
     }
 
-    fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault> {
-        self.write(environment.path(), || self.inner.copy(environment, to))
+    fn copy(
+        &self,
+        environment: &Environment,
+        to: &mut dyn Write,
+        on_start: &mut dyn FnMut(u64),
+    ) -> Result<(), Fault> {
+        self.write(environment.path(), || self.inner.copy(environment, to, on_start))
     }
 }

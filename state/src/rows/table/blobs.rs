@@ -10,7 +10,7 @@ use disk::fault::OrFault;
 
 use super::limits::{DirtyPages, branch_pages};
 use super::{Old, RowTable, Target};
-use crate::format::blob::{Pointer, Stored};
+use crate::format::blob::{self, Pointer, Stored};
 use crate::format::key::Partition;
 use crate::format::row::Row;
 use crate::format::tables::Tables;
@@ -18,7 +18,7 @@ use crate::overlay::RwTxn;
 use crate::overlay::memtable::BUFFERED_BYTES_MAX;
 
 /// The longest row that is never a blob. Several of these share a leaf.
-const INLINE_BYTES_MAX: usize = 512;
+pub(crate) const INLINE_BYTES_MAX: usize = 512;
 
 /// A longer blob has pages to itself, and leaves part of the last one empty.
 const SHARED_BYTES_MAX: usize = 2_000;
@@ -40,13 +40,17 @@ impl BlobWriter {
         &mut self,
         tables: &Tables,
         txn: &mut RwTxn<'_>,
+        target: &Target<'_>,
         old: Option<Pointer>,
         row: &Row<'_>,
     ) -> heed::Result<Pointer> {
-        let pointer = match (old, self.appended) {
-            (Some(old), _) => old,
-            (None, Some(last)) => *self.appended.insert(last.successor()),
-            (None, None) => *self.appended.insert(Pointer::next(tables, txn)?),
+        let pointer = match old {
+            Some(old) => old,
+            None => {
+                let last =
+                    self.appended.map_or_else(|| blob::last(tables, txn), |last| Ok(Some(last)))?;
+                *self.appended.insert(Pointer::after(last, target.collection, target.user_key))
+            }
         };
 
         let bytes = row.stored_bytes();
@@ -88,7 +92,7 @@ impl RowTable {
         let wants_blob = old_blob.is_some() || may_add_blob;
         let stored = match new {
             Some(row) if wants_blob && fits_blob(row) => {
-                let pointer = blobs.write(tables, txn, old_blob, row);
+                let pointer = blobs.write(tables, txn, target, old_blob, row);
                 let pointer = pointer.or_fault("write blob", tables.path())?;
                 if old_blob.is_some() {
                     return Ok(());

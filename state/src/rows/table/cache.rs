@@ -61,13 +61,19 @@ impl<R: Record<Key: Hash>> Cache<R> {
         }
     }
 
-    /// Writes the changed records to the table, in key order.
-    pub(crate) fn write_back(&mut self, txn: &mut RwTxn<'_>) -> Result<(), Fault> {
+    /// Writes the changed records to the table, in key order, and shows `on_change` each key with
+    /// its old and its new record.
+    pub(super) fn write_back(
+        &mut self,
+        txn: &mut RwTxn<'_>,
+        mut on_change: impl FnMut(R::Key, Option<&R>, Option<&R>),
+    ) -> Result<(), Fault> {
         self.used.sort_unstable();
         for key in self.used.drain(..) {
             let cached = self.records.get_mut(&key).expect("a used record stays cached");
             if cached.stored != cached.current {
                 R::write(&self.tables, txn, key, cached.current.as_ref())?;
+                on_change(key, cached.stored.as_ref(), cached.current.as_ref());
                 cached.stored.clone_from(&cached.current);
             }
             cached.is_used = false;
@@ -120,12 +126,12 @@ mod tests {
         assert_eq!(*cache.get(txn, ShardId(2)).unwrap(), shard(20));
         assert_eq!(drain(txn), [(1, 10), (2, 20)]);
         increment(&mut cache, txn);
-        cache.write_back(txn).unwrap();
+        cache.write_back(txn, |_, _, _| {}).unwrap();
         assert_eq!(drain(txn), [(1, 12)]);
-        cache.write_back(txn).unwrap();
+        cache.write_back(txn, |_, _, _| {}).unwrap();
         assert_eq!(drain(txn), []);
         increment(&mut cache, txn);
-        cache.write_back(txn).unwrap();
+        cache.write_back(txn, |_, _, _| {}).unwrap();
         assert_eq!(drain(txn), [(1, 13)]);
     }
 
@@ -138,7 +144,7 @@ mod tests {
         for key in 0..10 {
             cache.get(txn, ShardId(key)).unwrap();
         }
-        cache.write_back(txn).unwrap();
+        cache.write_back(txn, |_, _, _| {}).unwrap();
         cache.limit(10);
         assert_eq!(cache.records.len(), 10);
         cache.limit(9);

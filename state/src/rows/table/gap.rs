@@ -80,6 +80,10 @@ impl RowTable {
     /// Whether the row or pointer `stored` was written under this key, in any shard.
     pub(crate) fn is_key_intact(&self, txn: &RoTxn<'_>, row_key: &[u8], stored: &[u8]) -> bool {
         let Some((_, collection, user_key)) = key::split(row_key) else { return false };
+        if Pointer::parse(stored).is_some_and(|pointer| pointer.is_for(collection, user_key)) {
+            return true;
+        }
+
         let Ok(stored) = blob::resolve(self.tables.meta, txn, stored) else { return false };
         Row::parse(stored).is_ok_and(|row| row.has_key(collection, user_key))
     }

@@ -234,8 +234,6 @@ fn a_bit_flipped_under_a_running_group_is_found_by_the_scrub() {
     let rows = before.rows.len() as u64;
     // Index entries are read with their rows, too.
     assert!(scrub(&store).unwrap() >= rows);
-    let steps = store.scrub_steps().unwrap();
-    assert!(steps >= u64::from(SHARDS_OWNED), "{steps}");
 
     // The value of one row, wherever LMDB keeps it.
     let data = fixture.path().join("data.mdb");

@@ -1,6 +1,6 @@
 //! Tests a disk that fails at its k-th operation, for every k.
 
-use std::fs::File;
+use std::io::Write;
 use std::io::{self, Read, Seek};
 use std::path::Path;
 use std::sync::{Arc, Barrier};
@@ -63,14 +63,19 @@ impl Flush for HeldCopy {
         LmdbFlush.sync(environment)
     }
 
-    fn copy(&self, environment: &Environment, to: &mut File) -> Result<(), Fault> {
+    fn copy(
+        &self,
+        environment: &Environment,
+        to: &mut dyn Write,
+        on_start: &mut dyn FnMut(u64),
+    ) -> Result<(), Fault> {
         let mut whole = tempfile::tempfile().unwrap();
-        LmdbFlush.copy(environment, &mut whole)?;
+        LmdbFlush.copy(environment, &mut whole, on_start)?;
         whole.rewind().unwrap();
         io::copy(&mut Read::by_ref(&mut whole).take(1 << 14), to).unwrap();
         self.0.wait();
         self.0.wait();
-        io::copy(&mut whole, to).unwrap();
+        let _fails_once_the_reader_has_left = io::copy(&mut whole, to);
         Ok(())
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut};
 use disk::environment::{DATA_FILE, SCRATCH_FOLDER};
 use disk::fault::OrFault;
+use disk::pages::VisitRow;
 use disk::{Environment, Fault, FileUsage, Replacement};
 use failpoints::CrashPoint;
 use heed::types::{Bytes as Raw, DecodeIgnore};
@@ -85,9 +86,19 @@ pub(super) struct View {
 }
 
 impl Base {
-    /// Opens the environment, which is created if missing.
-    pub(super) fn open(path: &Path, map_bytes: usize) -> Result<Self, Fault> {
-        let environment = Environment::open(path, &options(map_bytes, disk::Sync::EveryCommit))?;
+    /// Opens the environment, which is created if missing. The check of its pages passes the
+    /// records of the table `log` to `visit`.
+    pub(super) fn open(
+        path: &Path,
+        map_bytes: usize,
+        visit: &mut VisitRow<'_>,
+    ) -> Result<Self, Fault> {
+        let options = options(map_bytes, disk::Sync::EveryCommit);
+        let environment = Environment::open_unchecked(path, &options)?;
+        let begin = || environment.begin_read();
+        environment
+            .check_tables(None, begin, |_, tables| tables.check(Table::Log.name(), visit))?;
+
         clear_dead_readers(&environment, path)?;
         let tables = Tables::create(&environment)?;
         disk::file::remove_folder(&path.join(SCRATCH_FOLDER))?;
@@ -324,7 +335,7 @@ fn copy(environment: &Environment, scratch: &Path) -> Result<(Replacement, Table
     let data = staging.join(DATA_FILE);
     let file = File::options().write(true).create_new(true).mode(0o600).open(&data);
     let mut file = file.or_fault("create data file", &data)?;
-    environment.copy_to(&mut file)?;
+    environment.copy_to(&mut file, &mut |_| {})?;
     file.sync_all().or_fault("sync data file", &data)?;
     CrashPoint::ShrinkCopied.reached();
     let options = options(environment.heed().info().map_size, disk::Sync::EveryCommit);

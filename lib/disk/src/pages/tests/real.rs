@@ -1,7 +1,6 @@
 //! Tests that the page check accepts every file that LMDB itself writes.
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -11,7 +10,6 @@ use heed::types::Bytes;
 
 use super::generated::{Generated, check, options, read};
 use crate::environment::DATA_FILE;
-use crate::pages::CompactCopy;
 use crate::{Environment, Sync};
 
 #[test]
@@ -58,12 +56,9 @@ fn readers_that_keep_old_pages_do_not_make_a_file_wrong() {
 }
 
 fn compact_copy(environment: &Environment) -> Vec<u8> {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    environment.copy_to(file.as_file_mut()).unwrap();
-    let mut copy = CompactCopy::open(File::open(file.path()).unwrap(), file.path()).unwrap();
-    let mut bytes = Vec::new();
-    copy.read_to_end(&mut bytes).unwrap();
-    assert_eq!(copy.file_bytes(), bytes.len() as u64);
+    let (mut bytes, mut announced) = (Vec::new(), 0);
+    environment.copy_to(&mut bytes, &mut |length| announced = length).unwrap();
+    assert_eq!(announced, bytes.len() as u64);
     bytes
 }
 
@@ -86,6 +81,50 @@ fn a_compacted_copy_has_each_value_once() {
     let copy = compact_copy(&write_rows(dir.path(), keys.map(|key| (key, value.clone()))));
     let runs = copy.split(|byte| *byte != 0xa5).filter(|run| run.len() > 16);
     assert_eq!(runs.count(), 40_000);
+}
+
+#[test]
+fn a_compacted_copy_has_no_trace_of_deleted_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let secrets = (0..600).map(|key| (key, vec![0xa5; [90, 3_900, 20_000][key as usize % 3]]));
+    let environment = write_rows(dir.path(), secrets);
+
+    // LMDB reuses the pages of a long value, and the buffers of earlier pages, without clearing.
+    let mut txn = environment.heed().write_txn().unwrap();
+    let table = environment.heed().create_database::<Bytes, Bytes>(&mut txn, Some("rows")).unwrap();
+    for key in 0..600_u32 {
+        table.put(&mut txn, &key.to_be_bytes(), &[0xa5; 9_000]).unwrap();
+        table.put(&mut txn, &key.to_be_bytes(), &vec![1; [33, 2_101][key as usize % 2]]).unwrap();
+    }
+    txn.commit().unwrap();
+
+    let has_secret = |bytes: &[u8]| bytes.windows(8).any(|window| window == [0xa5; 8]);
+    assert!(has_secret(&fs::read(dir.path().join(DATA_FILE)).unwrap()));
+    assert!(!has_secret(&compact_copy(&environment)));
+}
+
+#[test]
+fn a_compacted_copy_of_a_new_file_passes() {
+    let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let environment = Environment::open(dir.path(), &options(Sync::OnRequest)).unwrap();
+    fs::write(copy.path().join(DATA_FILE), compact_copy(&environment)).unwrap();
+    write_rows(copy.path(), [(1, vec![1])].into_iter()).check_pages().unwrap();
+}
+
+#[test]
+fn a_check_passes_on_the_rows_of_a_table_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    let rows = Vec::from_iter((0..900_u32).map(|key| (key, vec![7; (key as usize * 977) % 9_000])));
+    let rows = [rows, vec![(900, vec![8; 700_000])]].concat();
+    let environment = write_rows(dir.path(), rows.iter().rev().cloned());
+
+    let mut visited = Vec::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        visited.push((u32::from_be_bytes(key.try_into().unwrap()), value.to_vec()));
+    };
+    let begin = || environment.begin_read();
+    environment.check_tables(None, begin, |_, tables| tables.check("rows", &mut visit)).unwrap();
+    assert!(visited == rows);
 }
 
 #[test]

@@ -70,9 +70,13 @@ fn a_state_that_is_upgraded_to_blobs_has_the_rows_of_one_without() {
     upgraded.assert_sound();
 }
 
+fn pointers(group: &Harness) -> Vec<Vec<u8>> {
+    let view = group.view();
+    view.tables.meta.iter(&view.txn).unwrap().map(|blob| blob.unwrap().0.to_vec()).collect()
+}
+
 #[test]
 fn a_missing_swapped_or_leaked_blob_is_found() {
-    let pointer = |number: u8| [255, 0, 0, 0, 0, 0, 0, 0, number];
     let filled = || {
         let mut group = Harness::serving(&[0]);
         group.act_metered([put_sized(0, 3_000), put_sized(1, 3_000)]);
@@ -80,6 +84,7 @@ fn a_missing_swapped_or_leaked_blob_is_found() {
         group
     };
     let row_key = key::row(PARTITION.shard, PARTITION.collection, b"00000000");
+    let pointer = |number: usize| pointers(&filled()).remove(number);
     let assert_unreadable = |group: &Harness| {
         let view = group.view();
         assert!(view.rows.get(&view.txn, &row_key).unwrap_err().is_corruption());
@@ -95,7 +100,7 @@ fn a_missing_swapped_or_leaked_blob_is_found() {
     assert_unreadable(&swapped);
 
     let mut leaked = filled();
-    leaked.damage("meta", &pointer(2), Some(&[0; 3_000]));
+    leaked.damage("meta", &[255; 9], Some(&[0; 3_000]));
     assert_eq!(leaked.verify().described, ["K9: 2 rows point to 3 blobs"]);
 }
 
@@ -120,4 +125,18 @@ fn a_scan_of_uncached_blobs_does_not_wait_for_each_of_them() {
     let waits = faults() - before;
     assert!(keys.len() == 1_000 && keys.is_sorted());
     assert!(waits < 900, "{waits} faults");
+}
+
+#[test]
+fn a_new_key_reads_no_blob_of_its_neighbours() {
+    let mut group = Harness::serving(&[0]);
+    group.act_metered([put_sized(2, 3_000), put_sized(0, 3_000)]);
+
+    // The lookup would fail if it verified the neighbours by their values.
+    let [first, second] = &pointers(&group)[..] else { panic!("both rows are blobs") };
+    group.damage("meta", first, Some(&[0; 3_000]));
+    group.damage("meta", second, Some(&[0; 3_000]));
+    let view = group.view();
+    let between = key::row(PARTITION.shard, PARTITION.collection, b"00000001");
+    assert_eq!(view.rows.get(&view.txn, &between).unwrap(), None);
 }
