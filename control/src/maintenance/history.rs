@@ -12,11 +12,12 @@ use parking_lot::Mutex;
 use api::action::Maintenance;
 use api::collection::{Layout, Retention};
 use api::limits::{CLIENT_ID_SKEW, CLIENT_ID_TTL, HISTORY_SHORT, SHARDS};
-use api::{CollectionId, ConfigVersion, Content, ShardId, Unavailable};
+use api::{CollectionId, ConfigVersion, Content, ShardId, ShardSet, Unavailable};
 use disk::Fault;
 use state::summary::OldestChange;
 use state::{MetaState, Partition, View};
 
+use super::lull::Lull;
 use super::{COMMANDS_MAX, Maintainer, Served, encode};
 use crate::control_loop::{ControlLoop, Step, StepResult};
 
@@ -42,6 +43,8 @@ struct Catalog {
     config: ConfigVersion,
     next_collection: CollectionId,
     kept: BTreeMap<CollectionId, (Arc<str>, Layout, Retention)>,
+    /// The served shards and the number of histories, if none had to start or stop with those.
+    settled: Option<(ShardSet, usize)>,
 }
 
 /// One collection's history in the shards that this group serves.
@@ -58,12 +61,22 @@ struct Stored {
 impl Maintainer<'_> {
     pub(super) async fn run_history(self) {
         let catalog = Mutex::new(Catalog::default());
+        let lull = Mutex::new(Lull::new());
         let control_loop = ControlLoop::on_leader(self.cluster, self.group);
-        control_loop.throttled(THROTTLE_PERCENT).run(|| self.adjust_history(&catalog)).await;
+        control_loop.throttled(THROTTLE_PERCENT).run(|| self.adjust_history(&catalog, &lull)).await;
     }
 
-    async fn adjust_history(&self, catalog: &Mutex<Catalog>) -> StepResult {
+    async fn adjust_history(
+        &self,
+        catalog: &Mutex<Catalog>,
+        lull: &Mutex<Lull<(ConfigVersion, u64)>>,
+    ) -> StepResult {
         let meta = self.cluster.meta()?;
+        let applied = self.group.read(View::applied_index)?;
+        if !lull.lock().is_due((meta.config, applied)) && self.space_limit().is_none() {
+            return Ok(Step::Idle);
+        }
+
         catalog.lock().update(&meta);
         let now_ms = self.group.now_ms();
         if self.group.admit_bytes(0).is_err() {
@@ -71,8 +84,8 @@ impl Maintainer<'_> {
         }
 
         let due = || {
-            let catalog = catalog.lock();
             self.group.read(|view| {
+                let mut catalog = catalog.lock();
                 let mut steps = catalog.switches(view)?;
                 steps.extend(self.trims(view, &catalog, now_ms)?);
                 Ok(steps)
@@ -241,28 +254,32 @@ impl Catalog {
             config: meta.config,
             next_collection: meta.next_collection,
             kept: kept.collect(),
+            settled: None,
         };
     }
 
     /// The steps that start or stop the history of hashed collections.
-    fn switches(&self, view: &View) -> Result<Vec<(Partition, Maintenance)>, Fault> {
+    fn switches(&mut self, view: &View) -> Result<Vec<(Partition, Maintenance)>, Fault> {
+        let summary = view.summary();
+        let extent = (summary.served(), summary.recording().len());
+        if self.settled == Some(extent) {
+            return Ok(Vec::new());
+        }
+
         let mut served = Served::new(view);
         let mut steps = Vec::new();
 
         let hashed = self.kept.iter().filter(|(_, (_, layout, _))| *layout == Layout::Hashed);
-        let hashed: Vec<_> = hashed.map(|(id, _)| *id).collect();
-        let shards = if hashed.is_empty() { Vec::new() } else { view.owned_shards()? };
-        let wanted = hashed.iter().flat_map(|&collection| {
-            shards.iter().map(move |&(shard, _)| Partition { shard, collection })
+        let starts = hashed.flat_map(|(&collection, _)| {
+            let lacking = summary.served() - summary.recorded_in(collection);
+            lacking.iter().map(move |shard| Partition { shard, collection })
         });
-        let starts = wanted.filter(|partition| view.summary().metadata(*partition).is_none());
         let starts =
             starts.map(|partition| (partition, Maintenance::StartHistory { ordered: false }));
 
         // A shard may arrive with the history of a collection that this node has not heard of yet.
         let is_unwanted = |id| id < self.next_collection && !self.kept.contains_key(&id);
-        let stops = view
-            .summary()
+        let stops = summary
             .recording()
             .filter(|(partition, metadata)| !metadata.ordered && is_unwanted(partition.collection))
             .map(|(partition, _)| (partition, Maintenance::StopHistory));
@@ -274,6 +291,8 @@ impl Catalog {
                 steps.push((partition, step));
             }
         }
+
+        self.settled = steps.is_empty().then_some(extent);
         Ok(steps)
     }
 
@@ -281,17 +300,13 @@ impl Catalog {
     fn stored(&self, view: &View) -> Result<BTreeMap<CollectionId, Stored>, Fault> {
         let mut served = Served::new(view);
         let mut all = BTreeMap::new();
-        let mut owned = None;
+        let owned = view.summary().served().len() as u64;
         for (partition, oldest) in view.summary().oldest_changes() {
             let Partition { shard, collection } = partition;
             if !served.contains(partition)? {
                 continue;
             }
 
-            let owned = match owned {
-                Some(owned) => owned,
-                None => *owned.insert(view.owned_shards()?.len() as u64),
-            };
             let kept = self.kept.get(&collection);
             let bytes_max = kept.map_or(u64::MAX, |(_, layout, retention)| match layout {
                 Layout::Ordered => retention.max_bytes,

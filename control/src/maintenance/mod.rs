@@ -7,6 +7,7 @@
 mod dedup;
 mod expiry;
 mod history;
+mod lull;
 mod timers;
 mod warnings;
 
@@ -118,7 +119,7 @@ impl<'v> Served<'v> {
         if let Some(known) = self.known.get(&partition) {
             return Ok(*known);
         }
-        let is_served = self.view.serves(partition.shard)?
+        let is_served = self.view.summary().served().contains(partition.shard)
             && self.view.fence(partition.collection)?.is_none()
             && !self.view.summary().is_loading(partition);
         Ok(*self.known.entry(partition).or_insert(is_served))

@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use api::cluster::Action;
 use api::service::RequestError;
 use api::topology::{Phase, Topology};
-use api::{GroupId, NodeId};
+use api::{GroupId, NodeId, Unavailable};
 use node::Router;
 use raft::group::view::Cluster;
 use raft::request::INTERNAL_CALL;
@@ -44,7 +44,9 @@ async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), Req
     let node = &router.node;
     let mut quiet_since = None;
     let mut was_complete = false;
+    let mut changes = cluster.watch_meta()?;
     loop {
+        changes.mark_unchanged();
         let topology = router.topology(cluster, INTERNAL_CALL).await?;
         let health = Health::observe(node, cluster, &topology);
         let reason = reason_to_wait(&topology, &health, cluster.me);
@@ -55,14 +57,17 @@ async fn wait_for_replicas(router: &Router, cluster: &Cluster) -> Result<(), Req
             node.join_waits_for(reason);
             let is_seen = topology.replicas_of(cluster.me).any(|(gid, _)| gid != GroupId::META);
             quiet_since = is_seen.then(|| quiet_since.unwrap_or_else(Instant::now));
+            if let Ok(Err(_closed)) = timeout(POLL_INTERVAL, changes.changed()).await {
+                return Err(Unavailable::Stopping.into());
+            }
         } else if quiet_since.get_or_insert_with(Instant::now).elapsed() < QUIET_PERIOD
             || !stays_complete
         {
             node.join_waits_for("checking that its replicas are complete".to_owned());
+            sleep(POLL_INTERVAL).await;
         } else {
             break;
         }
-        sleep(POLL_INTERVAL).await;
     }
 
     // The first replicas may have fallen behind while the last ones were copied.

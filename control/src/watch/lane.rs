@@ -72,6 +72,11 @@ impl Lane {
         Self { gid, shards, must_report: false, source, unconfirmed_since: None, stale_reads }
     }
 
+    /// Whether the lane has caught up, and follows the feed.
+    pub(super) fn is_subscribed(&self) -> bool {
+        matches!(self.source, EventSource::Feed(_))
+    }
+
     pub(super) fn unconfirmed_for(&self, now: Instant) -> Duration {
         self.unconfirmed_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }

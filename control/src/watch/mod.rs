@@ -85,6 +85,7 @@ impl Watch for Control {
 
         let node = Arc::clone(&self.node);
         let collection = target.id;
+        let is_resumed = request.cursor.is_some();
         let WatchRequest { range, previous, progress, progress_interval, .. } = request;
         let account = Account::current();
         let budget =
@@ -99,7 +100,7 @@ impl Watch for Control {
             tenant: steps.read().tenant,
             has_started: request.check_cursor || request.is_checked,
         };
-        Ok(watcher::messages(subject, format, positions, progress, progress_interval))
+        Ok(watcher::messages(subject, format, (positions, is_resumed), progress, progress_interval))
     }
 }
 

@@ -43,6 +43,10 @@ struct Watcher {
     positions: Positions,
     /// The lowest position in the last message.
     reported: u64,
+    /// Whether a message is due once all lanes have reached the present.
+    announces_present: bool,
+    /// Whether the positions have advanced since the last message.
+    has_advanced: bool,
     /// The position that the consumer is waiting for, or 0, and its future values.
     target: u64,
     targets: Option<BoxStream<'static, u64>>,
@@ -60,11 +64,12 @@ struct Watcher {
     report_due: Pin<Box<Sleep>>,
 }
 
-/// Returns the messages that follow `positions`.
+/// Returns the messages that follow `positions`. A watch that `is_resumed` from a cursor says when
+/// it has caught up, unless its consumer asks for `progress` itself.
 pub(super) fn messages(
     subject: Subject,
     format: CursorFormat,
-    positions: Positions,
+    (positions, is_resumed): (Positions, bool),
     progress: Option<ProgressTarget>,
     progress_interval: Duration,
 ) -> WatchStream {
@@ -73,6 +78,8 @@ pub(super) fn messages(
         format,
         positions,
         reported: 0,
+        announces_present: is_resumed && progress.is_none(),
+        has_advanced: false,
         target: 0,
         targets: progress.map(targets),
         owners: Arc::default(),
@@ -123,9 +130,12 @@ impl Watcher {
                 self.schedule_report(now);
                 continue;
             }
+            let before = self.announces_present.then(|| self.positions.clone());
             let events = ready!(self.poll_lanes(cx, now))?;
+            self.has_advanced |= before.is_some_and(|before| before != self.positions);
+
             let is_reached = self.reported < self.target && !self.is_behind_target();
-            if !events.is_empty() || is_reached {
+            if self.has_just_caught_up() || !events.is_empty() || is_reached {
                 return Poll::Ready(Ok(self.message(events, now)));
             }
         }
@@ -140,6 +150,13 @@ impl Watcher {
             }
             _ => Poll::Pending,
         }
+    }
+
+    /// Whether the watch has reached the present for the first time, and no message has said so.
+    fn has_just_caught_up(&mut self) -> bool {
+        let has_arrived = self.announces_present && self.lanes.iter().all(Lane::is_subscribed);
+        self.announces_present &= !has_arrived;
+        has_arrived && self.has_advanced
     }
 
     fn is_behind_target(&self) -> bool {
@@ -223,6 +240,7 @@ impl Watcher {
     fn message(&mut self, events: Vec<Arc<Event>>, now: Instant) -> WatchMessage {
         self.progress_due = now + self.progress_interval;
         self.reported = self.positions.lowest().unwrap_or(0);
+        self.has_advanced = false;
         // A single lane has just reported, so the timer need not wake a busy watcher.
         if self.lanes.len() == 1 && !events.is_empty() {
             self.schedule_report(now);

@@ -22,6 +22,7 @@ use api::service::{Bounds, Consistency, Get, Page, Range, RequestError, Row, Sca
 use api::{CollectionId, GroupId, ShardSet, Unavailable};
 use bytes::Bytes;
 use disk::Fault;
+use failpoints::bounds::or_tiny;
 use futures::future::try_join_all;
 use state::read::ReadError;
 use state::scan::{Position, ScanPart};
@@ -32,7 +33,7 @@ use crate::request::LocalNode;
 use crate::request::attempts::Attempts;
 use crate::request::cursor::{self, Place};
 use crate::request::query::{Query, Reply, Rows};
-use crate::request::router::Router;
+use crate::request::router::{Router, Target};
 
 impl<N: LocalNode> Router<N> {
     /// Reads one page, once the groups have built the index that it needs. Returns `None` if the
@@ -40,11 +41,39 @@ impl<N: LocalNode> Router<N> {
     pub(super) async fn page(
         &self,
         cluster: &Cluster,
-        collection: CollectionId,
+        target: Target<'_>,
         scan: &Scan,
         attempts: &mut Attempts,
     ) -> Result<Option<Page>, RequestError> {
-        let begin = self.begin(cluster, collection, scan, attempts).await?;
+        let begin = self.begin(cluster, target.id, scan, attempts).await?;
+
+        // Every group may have every common prefix.
+        let mut limits =
+            if scan.projection.delimiter.is_some() { Limits::Whole } else { Limits::Shares };
+        let page = loop {
+            let read = self.read_parts(cluster, target, (scan, &begin), limits, attempts);
+            let Some(parts) = read.await? else { return Ok(None) };
+
+            let page = merge(parts, target.id, scan);
+            let bytes: usize = page.rows.iter().map(|row| row.key.len() + row.value.len()).sum();
+            let is_full = page.rows.len() >= scan.limit || bytes >= RANGE_BYTES_MAX;
+            if is_full || page.cursor.is_none() || limits == Limits::Whole {
+                break page;
+            }
+            limits = Limits::Whole;
+        };
+        if begin.is_certain(&page) { Ok(Some(page)) } else { Err(RequestError::BadCursor) }
+    }
+
+    /// Reads each of the collection's shards once.
+    async fn read_parts(
+        &self,
+        cluster: &Cluster,
+        target: Target<'_>,
+        (scan, begin): (&Scan, &Begin),
+        limits: Limits,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Vec<ScanPart>>, RequestError> {
         let stale = scan.consistency == Consistency::Stale;
         let (range, after) = remaining(scan, begin.after.clone());
         let tenant = attempts.tenant;
@@ -53,14 +82,14 @@ impl<N: LocalNode> Router<N> {
                 range: range.clone(),
                 projection: Box::new(scan.projection.clone()),
                 after: after.clone(),
-                limit: scan.limit,
+                limit: limits.for_part(scan.limit, shards.len(), target.shards().len()),
                 shards: shards.iter().collect(),
             };
-            Query { collection, stale, rows, tenant }
+            Query { collection: target.id, stale, rows, tenant }
         };
 
         let mut parts = Vec::new();
-        let mut missing = ShardSet::ALL;
+        let mut missing = target.shards();
         loop {
             let mut map = cluster.meta()?;
             if !stale && missing.iter().any(|shard| map.owner(shard).is_none()) {
@@ -69,9 +98,8 @@ impl<N: LocalNode> Router<N> {
             // A shard without a group has no rows.
             missing = missing.iter().filter(|shard| map.owner(*shard).is_some()).collect();
 
-            let owners = map.owners().into_iter().filter(|(_, owned)| owned.overlaps(missing));
-            let queries: Vec<_> =
-                owners.map(|(gid, owned)| (gid, query(owned & missing))).collect();
+            let owners = map.owners_of(missing).into_iter();
+            let queries: Vec<_> = owners.map(|(gid, owned)| (gid, query(owned))).collect();
             let Some(read) =
                 self.parts(cluster, &queries, scan.range.is_by_value(), attempts).await?
             else {
@@ -83,13 +111,10 @@ impl<N: LocalNode> Router<N> {
             missing = missing - served;
             parts.extend(read);
 
-            let Some(shard) = missing.iter().next() else { break };
+            let Some(shard) = missing.iter().next() else { return Ok(Some(parts)) };
             let owner = map.owner(shard).unwrap_or_default();
             attempts.wait_for_shard(cluster.watch_meta()?, owner, shard).await?;
         }
-
-        let page = merge(parts, collection, scan);
-        if begin.is_certain(&page) { Ok(Some(page)) } else { Err(RequestError::BadCursor) }
     }
 
     /// Runs a large read on this node's meta state. It counts against the limit on concurrent
@@ -236,6 +261,27 @@ fn is_indexed(groups: &[(Access, Query)]) -> Result<bool, Fault> {
         }
     }
     Ok(true)
+}
+
+/// How many rows each group is asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Limits {
+    /// Its share of the page, and a margin. Keys are hashed, so that nearly always fills the page.
+    Shares,
+    /// A whole page.
+    Whole,
+}
+
+impl Limits {
+    /// Returns the limit for a group that has `own` of `all` shards.
+    fn for_part(self, limit: usize, own: usize, all: usize) -> usize {
+        // That is at least four standard deviations.
+        let margin = or_tiny(2 * limit.isqrt() + 8, 1);
+        match self {
+            Self::Shares => limit.min(limit * own / all + margin),
+            Self::Whole => limit,
+        }
+    }
 }
 
 /// Where a page begins.

@@ -63,7 +63,7 @@ impl<N: LocalNode> Router<N> {
                     if range.is_by_value() {
                         self.index_values(cluster, name, target.id, attempts).await?;
                     }
-                    self.page(cluster, target.id, &scan, attempts).await?
+                    self.page(cluster, target, &scan, attempts).await?
                 }
             };
 

@@ -8,19 +8,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use api::CollectionId;
 use api::action::Action;
 use api::limits::NODES_MAX;
-use api::query::{Read, Stats};
+use api::query::{Query, Read, Stats};
 use api::quota::QuotaUsage;
-use api::service::{Call, Consistency, RequestError};
+use api::service::{Call, Consistency, RequestError, Tenant};
+use api::{CollectionId, ConfigVersion};
 use state::MetaState;
 
 use super::{Router, Target};
 use crate::request::LocalNode;
+use crate::request::lookup::{self, Freshness};
 
 /// How long a measurement may take. Without one, the last known size decides.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,9 +31,20 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// nearly full collection would need one.
 const CREDIT_PARTS: u64 = 256;
 
-/// The meter of each collection with a quota. The lock is held only to look one up or remove it.
+/// How often the collections of an idle cluster are measured. A replica on another node may have
+/// been behind at the last time.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The meter of each collection with a quota. The locks are held only to read or replace an item.
 #[derive(Default)]
-pub(super) struct Meters(Mutex<BTreeMap<CollectionId, Arc<Meter>>>);
+pub(super) struct Meters {
+    by_collection: Mutex<BTreeMap<CollectionId, Arc<Meter>>>,
+    /// When all of them were last measured, and how far the cluster had come before that.
+    last_round: Mutex<Option<(Instant, Progress)>>,
+}
+
+/// The configuration, and the applied index of each group. No size changes while these stay.
+type Progress = (ConfigVersion, Vec<u64>);
 
 #[derive(Default)]
 struct Meter {
@@ -76,7 +89,7 @@ impl Reading {
 
 impl Meters {
     fn meter(&self, collection: CollectionId) -> Arc<Meter> {
-        Arc::clone(self.0.lock().entry(collection).or_default())
+        Arc::clone(self.by_collection.lock().entry(collection).or_default())
     }
 }
 
@@ -114,16 +127,41 @@ impl<N: LocalNode> Router<N> {
         Ok(())
     }
 
-    /// Measures every collection that has a quota, and forgets all others.
+    /// Measures every collection that has a quota, unless nothing has changed. Forgets all others.
     pub async fn measure_quotas(&self, meta: &MetaState) {
+        let began = Instant::now();
+        let progress =
+            if meta.quotas().next().is_some() { self.progress(meta).await } else { None };
+        let last_round = self.quotas.last_round.lock().clone();
+        if last_round.is_some_and(|(at, last)| progress == Some(last) && began < at + IDLE_INTERVAL)
+        {
+            return;
+        }
+
         let targets = meta.quotas().filter_map(|(name, _)| Target::find(meta, name));
         let targets: BTreeMap<_, _> = targets.map(|target| (target.id, target)).collect();
-        self.quotas.0.lock().retain(|id, _| targets.contains_key(id));
+        self.quotas.by_collection.lock().retain(|id, _| targets.contains_key(id));
+
+        let mut is_complete = true;
         for target in targets.into_values() {
             let meter = self.quotas.meter(target.id);
             let _measuring = meter.measuring.lock().await;
             self.measure(target, &meter).await;
+            is_complete &= !meter.reading.lock().has_failed;
         }
+        *self.quotas.last_round.lock() = progress.filter(|_| is_complete).map(|it| (began, it));
+    }
+
+    /// Returns `None` if a group does not respond.
+    async fn progress(&self, meta: &MetaState) -> Option<Progress> {
+        let deadline = Instant::now() + MEASURE_TIMEOUT;
+        let applied = meta.owners().into_iter().map(|(gid, shards)| async move {
+            let query = Query { collection: CollectionId::NONE, shards, read: Read::Stats };
+            let sent =
+                lookup::send(&*self.node, gid, query, Freshness::Stale, deadline, Tenant::Unnamed);
+            Some(sent.await.ok()?.ok()?.applied)
+        });
+        Some((meta.config, join_all(applied).await.into_iter().collect::<Option<_>>()?))
     }
 
     /// Returns the last known usage of a collection's quota.
@@ -144,6 +182,7 @@ impl<N: LocalNode> Router<N> {
         } else {
             // A group is unreachable, or a bulk load is running, during which nothing can be read.
             reading.has_failed = true;
+            *self.quotas.last_round.lock() = None;
         }
     }
 }

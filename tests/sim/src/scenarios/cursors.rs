@@ -18,7 +18,7 @@ use crate::scene::moves::{moving_rows, shard};
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Cursors of watches.
-pub const ALL: [Scenario; 4] = [
+pub const ALL: [Scenario; 5] = [
     Scenario::new("cursor_of_a_dropped_collection", 3, dropped_collection)
         .about("A cursor of a dropped ordered collection does not resume in its successor"),
     Scenario::pair("cursor_follows_a_move", follows_a_move)
@@ -27,6 +27,8 @@ pub const ALL: [Scenario; 4] = [
         .about("A cursor from before history was disabled is compacted, also after a move"),
     Scenario::new("cursor_in_the_future", 3, in_the_future)
         .about("A cursor above the current revision fails, but not one above a lagging replica's"),
+    Scenario::new("cursor_catches_up", 3, catches_up)
+        .about("A resumed watch without events says at once that it has reached the present"),
 ];
 
 const WATCHED: &str = "watched";
@@ -64,6 +66,17 @@ fn in_the_future(scene: &mut Scene<'_, '_>) -> Checked {
         control.watch(LONG_CALL, unchecked).await?.try_for_each(|_| ready(Ok(()))).await
     })?;
     same("the stream's error", error, Err(RequestError::FutureRevision { current }))
+}
+
+fn catches_up(scene: &mut Scene<'_, '_>) -> Checked {
+    create(scene, true)?;
+    let first = write(scene, "quiet")?;
+    let last = write(scene, "other")?;
+
+    // The watch ends long before a periodic message is due.
+    let messages = watch(scene, "quiet", Some(first.to_string()))??;
+    let cursor = messages.last().map(|message| message.cursor.clone());
+    same("the last cursor", cursor, Some(last.to_string()))
 }
 
 fn follows_a_move(scene: &mut Scene<'_, '_>) -> Checked {
