@@ -94,8 +94,8 @@ impl Format {
             (
                 Some("v1"),
                 Some(
-                    "kv" | "auth" | "backups" | "collections" | "txn" | "watch" | "leases"
-                    | "locks",
+                    "kv" | "auth" | "backups" | "collections" | "txn" | "batch" | "watch"
+                    | "leases" | "locks",
                 ),
             ) => Self::Problem,
             (Some("put" | "get" | "delete"), None) => Self::Ravel,

@@ -50,7 +50,7 @@ impl Activity {
     }
 
     fn record(&self, mut request: Record) {
-        let Record { api, code, labels, keys, totals } = &request;
+        let Record { api, code, labels, keys, totals, .. } = &request;
         let principal = labels.principal.as_deref();
         let address = labels.address.map(tracing::field::display);
         let duration_ms = rounded(totals.duration_ms);

@@ -39,13 +39,14 @@ pub(super) struct Record {
     pub(super) labels: Labels,
     pub(super) keys: Keys,
     pub(super) totals: Totals,
+    /// The number of calls that are running, and since when there have been any.
+    running: Option<(usize, Instant)>,
 }
 
-/// Adds the time until it is dropped to its request.
+/// Adds the time until it is dropped to its request. Calls that overlap count once.
 #[must_use]
 pub(crate) struct CallTimer<'t> {
     trace: &'t Trace,
-    since: Instant,
 }
 
 /// Counts what a stream sends, under the labels of the request that opened it.
@@ -88,7 +89,10 @@ impl Trace {
     }
 
     pub(crate) fn timer(&self) -> CallTimer<'_> {
-        CallTimer { trace: self, since: Instant::now() }
+        let mut record = self.record.lock();
+        let (calls, _) = record.running.get_or_insert_with(|| (0, Instant::now()));
+        *calls += 1;
+        CallTimer { trace: self }
     }
 
     pub(crate) fn add_rows(&self, rows: u64) {
@@ -146,7 +150,11 @@ impl Record {
 
 impl Drop for CallTimer<'_> {
     fn drop(&mut self) {
-        self.trace.record.lock().totals.duration_ms += self.since.elapsed().as_secs_f64() * 1e3;
+        let mut record = self.trace.record.lock();
+        match record.running.take() {
+            Some((1, since)) => record.totals.duration_ms += since.elapsed().as_secs_f64() * 1e3,
+            others => record.running = others.map(|(calls, since)| (calls - 1, since)),
+        }
     }
 }
 

@@ -151,6 +151,12 @@ impl Guard {
         })
     }
 
+    /// Admits one of several operations of this request, as if it were a request of its own.
+    pub(crate) fn for_part(&self) -> Result<Self, HttpError> {
+        let credentials = self.identity.credentials.clone();
+        Self::new(&self.state, credentials, self.has_own_id, Need::Any, &self.trace)
+    }
+
     /// Returns the principal under the current auth store (Z2), or `None` if auth is disabled.
     pub(crate) fn principal(
         &self,

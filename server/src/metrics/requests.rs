@@ -10,7 +10,7 @@ use runtime::meter::DurationHistogram;
 use tokio::time::Instant;
 
 /// The `op` labels of the REST and gRPC APIs.
-pub(crate) const OPS: [&str; 12] = [
+pub(crate) const OPS: [&str; 13] = [
     "put",
     "delete",
     "append",
@@ -19,6 +19,7 @@ pub(crate) const OPS: [&str; 12] = [
     "range",
     "count",
     "txn",
+    "batch",
     "collection",
     "watch",
     "lease",
@@ -44,7 +45,7 @@ pub(crate) const CLIENT_GONE: &str = "client_gone";
 /// Whether an operation reads or writes rows. A request that was rejected before its operation was
 /// known counts too, because an overloaded node rejects requests that early.
 pub(crate) fn is_row_op(op: &str) -> bool {
-    let writes = ["put", "cas", "delete", "append", "increment", "txn"];
+    let writes = ["put", "cas", "delete", "append", "increment", "txn", "batch"];
     writes.contains(&op) || ["get", "range", "find", "count", NO_OP].contains(&op)
 }
 

@@ -1,10 +1,11 @@
 //! Serves the REST API: rows, collections, transactions, watches, leases and locks.
 //!
 //! * [`kv`] serves single rows, with [`precondition`]s, and [`list`] pages and counts of rows.
-//! * [`collections`], [`load`], [`txn`], [`watch`], [`leases`] and [`locks`] serve the routes of
-//!   those names. Each handler parses its request, and runs one call.
+//! * [`collections`], [`load`], [`txn`], [`batch`], [`watch`], [`leases`] and [`locks`] serve the
+//!   routes of those names. Each handler parses its request, and runs one call.
 //! * [`fields`] has the JSON that their bodies share, and [`stream`] sends endless responses.
 
+pub(crate) mod batch;
 pub(crate) mod collections;
 mod fields;
 pub(crate) mod kv;

@@ -57,6 +57,7 @@ fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<auth::EnableAuth>();
     schemas.subschema_for::<auth::NewToken>();
     schemas.subschema_for::<auth::NewBinding>();
+    schemas.subschema_for::<rest::batch::BatchBody>();
     schemas.subschema_for::<api::auth::RoleChange>();
     schemas.subschema_for::<api::auth::UserChange>();
     schemas.subschema_for::<activity::LogOverride>();
@@ -72,6 +73,7 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<rest::collections::CollectionList>();
     schemas.subschema_for::<rest::collections::CollectionInfo>();
     schemas.subschema_for::<rest::txn::TxnResponse<'_>>();
+    schemas.subschema_for::<rest::batch::BatchResponse<'_>>();
     schemas.subschema_for::<rest::watch::Message<'_>>();
     schemas.subschema_for::<rest::leases::GrantedLease>();
     schemas.subschema_for::<rest::leases::LeaseList>();
@@ -125,7 +127,7 @@ fn schemas() -> Map<String, Value> {
     };
     let mut all = generate(settings.clone().for_deserialize(), requests);
     for (name, schema) in &mut all {
-        if name.starts_with("Txn") {
+        if name.starts_with("Txn") || name.starts_with("Batch") {
             remove_nulls(schema, |field, _| !rest::txn::outline::NULLABLE.contains(&field));
         } else if name == "Payload" {
             remove_nulls(schema, |field, property| field == "key" || is_integer(property));

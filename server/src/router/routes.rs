@@ -18,13 +18,24 @@ use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::metrics::store::StoreMeters;
 use crate::request::Request;
-use crate::rest::{collections, kv, leases, load, locks, txn, watch};
+use crate::rest::{batch, collections, kv, leases, load, locks, txn, watch};
 
 /// The OpenAPI document.
 pub(super) const OPENAPI: &str = include_str!("../../../api/openapi.json");
 
-const SUBJECTS: &[fn() -> ApiRouter] =
-    &[command, rows, collections, transactions, watches, leases, locks, node, cluster, auth];
+const SUBJECTS: &[fn() -> ApiRouter] = &[
+    command,
+    rows,
+    collections,
+    transactions,
+    batches,
+    watches,
+    leases,
+    locks,
+    node,
+    cluster,
+    auth,
+];
 
 /// All routes but the [`probes`].
 pub(super) fn others() -> StateRouter {
@@ -90,6 +101,10 @@ fn collections() -> ApiRouter {
 
 fn transactions() -> ApiRouter {
     ApiRouter::new(Api::Rest("txn")).route("/v1/txn/{collection}", post(Any, txn::run))
+}
+
+fn batches() -> ApiRouter {
+    ApiRouter::new(Api::Rest("batch")).route("/v1/batch/{collection}", post(Any, batch::run))
 }
 
 fn watches() -> ApiRouter {

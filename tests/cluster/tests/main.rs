@@ -12,6 +12,8 @@ mod backup;
 #[cfg(test)]
 mod backups;
 #[cfg(test)]
+mod batch;
+#[cfg(test)]
 mod certs;
 #[cfg(test)]
 mod clones;

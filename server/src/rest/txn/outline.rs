@@ -1,4 +1,4 @@
-//! Bounds the parts of a transaction's JSON before it is parsed.
+//! Bounds the parts of a transaction's or a batch's JSON before it is parsed.
 //!
 //! An empty object or string takes many times its length in memory. Serde also reads an object from
 //! an array, so only lists may be arrays. And it reads `null` as an absent field, which would turn
@@ -7,7 +7,6 @@
 use api::limits::TXN_OPS_MAX;
 use api::txn::InvalidTxn;
 
-use super::parse::EXAMPLE;
 use crate::http::error::HttpError;
 use crate::http::json;
 
@@ -18,9 +17,18 @@ pub(super) const OBJECTS_MAX: usize = 1 + 3 * TXN_OPS_MAX;
 /// that an update keeps.
 pub(crate) const NULLABLE: [&str; 4] = ["lease", "revision", "op", "value"];
 
+/// What differs between the bodies that are checked.
+pub(in crate::rest) struct Form {
+    /// The fields whose values are lists of objects.
+    pub(in crate::rest) lists: &'static [&'static str],
+    /// Says which fields are arrays.
+    pub(in crate::rest) arrays: &'static str,
+    pub(in crate::rest) example: &'static str,
+}
+
 /// Rejects a body with too many objects or pushed values, or with an array or a `null` in the wrong
 /// place.
-pub(super) fn check(body: &[u8]) -> Result<(), HttpError> {
+pub(in crate::rest) fn check(body: &[u8], form: &Form) -> Result<(), HttpError> {
     let mut objects = 0;
     let mut values = 0;
     let mut is_in_values = false;
@@ -35,13 +43,13 @@ pub(super) fn check(body: &[u8]) -> Result<(), HttpError> {
             }
             b'{' => objects += 1,
             b'[' if field == b"values" => is_in_values = true,
-            b'[' if !matches!(field, b"compare" | b"then" | b"else") => {
-                return Err(misplaced_array(field));
+            b'[' if !form.lists.iter().any(|list| list.as_bytes() == field) => {
+                return Err(misplaced_array(field, form));
             }
             b']' => is_in_values = false,
             b'n' if rest.starts_with(b"ull") && !NULLABLE.map(str::as_bytes).contains(&field) => {
                 let field = String::from_utf8_lossy(field);
-                return Err(json::wrong(&format!("`{field:.64}` must not be null"), EXAMPLE));
+                return Err(json::wrong(&format!("`{field:.64}` must not be null"), form.example));
             }
             _ => {}
         }
@@ -69,10 +77,10 @@ fn split_string<'b>(rest: &mut &'b [u8]) -> &'b [u8] {
     start
 }
 
-fn misplaced_array(field: &[u8]) -> HttpError {
-    let mut why = "only compare, then, else and values are arrays".to_owned();
+fn misplaced_array(field: &[u8], form: &Form) -> HttpError {
+    let mut why = form.arrays.to_owned();
     if !field.is_empty() {
         why += &format!(", not `{:.64}`", String::from_utf8_lossy(field));
     }
-    json::wrong(&why, EXAMPLE)
+    json::wrong(&why, form.example)
 }

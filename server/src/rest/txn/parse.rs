@@ -12,8 +12,14 @@ use crate::http::error::HttpError;
 use crate::http::json;
 use crate::rest::fields::{Encoding, Nullable, key_range};
 
-pub(super) const EXAMPLE: &str =
+const EXAMPLE: &str =
     r#"{"compare": [{"key": "a", "version": 7}], "then": [{"put": {"key": "a", "value": "2"}}]}"#;
+
+const FORM: outline::Form = outline::Form {
+    lists: &["compare", "then", "else"],
+    arrays: "only compare, then, else and values are arrays",
+    example: EXAMPLE,
+};
 
 /// A transaction: if all compares hold, `then` runs, and otherwise `else`.
 #[derive(Deserialize)]
@@ -230,7 +236,7 @@ struct TxnDelete {
 
 /// Parses a body into its transaction, and the shapes of its results.
 pub(super) fn parse(body: &[u8]) -> Result<(Txn, Shapes), HttpError> {
-    outline::check(body)?;
+    outline::check(body, &FORM)?;
     json::row::<TxnBody>(body, EXAMPLE)?.convert()
 }
 
@@ -247,10 +253,10 @@ impl TxnBody {
 }
 
 /// Converts the items of a list, and adds an item's position to its error.
-fn each<T, U>(
+pub(in crate::rest) fn each<T, U>(
     list: &str,
     items: Vec<T>,
-    convert: fn(T) -> Result<U, HttpError>,
+    convert: impl Fn(T) -> Result<U, HttpError>,
 ) -> Result<Vec<U>, HttpError> {
     let located = |index: usize, error: HttpError| HttpError {
         text: format!("{list}[{index}]: {}", error.text).into(),
