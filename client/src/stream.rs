@@ -43,6 +43,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+use crate::entry::millis;
 use crate::error::Error;
 use crate::row;
 use crate::settings::Settings;
@@ -65,6 +66,7 @@ pub struct Stream {
     calls: mpsc::Sender<PendingCall>,
     timeout: Duration,
     fails_when_throttled: bool,
+    ttl_ms: Option<u64>,
     last_failure: Arc<LastFailure>,
 }
 
@@ -111,7 +113,7 @@ impl Stream {
         let driver = Driver::new(connector, waiting, settings, Arc::clone(&last_failure));
         // The task ends when the last clone is dropped and all calls are complete.
         tokio::spawn(driver.run());
-        Self { calls, timeout, fails_when_throttled: false, last_failure }
+        Self { calls, timeout, fails_when_throttled: false, ttl_ms: None, last_failure }
     }
 
     /// Returns a handle to the same connection for callers that limit their own rate.
@@ -122,6 +124,14 @@ impl Stream {
     #[must_use]
     pub fn fail_when_throttled(&self) -> Self {
         Self { fails_when_throttled: true, ..self.clone() }
+    }
+
+    /// Returns a handle to the same connection whose writes give their rows a TTL.
+    ///
+    /// A put replaces the row's TTL. An append or an increment sets it only if it creates the row.
+    #[must_use]
+    pub fn with_ttl(&self, ttl: Duration) -> Self {
+        Self { ttl_ms: Some(millis(ttl)), ..self.clone() }
     }
 
     /// Writes `value` under `key`, replacing any existing value.
@@ -177,6 +187,7 @@ impl Stream {
             collection: collection.to_owned(),
             key: key.clone(),
             value: value.into(),
+            ttl_ms: self.ttl_ms,
             ..Default::default()
         });
         written(&key, self.call(action).await?)
@@ -201,6 +212,7 @@ impl Stream {
             collection: collection.to_owned(),
             key: key.clone(),
             by: Some(by),
+            ttl_ms: self.ttl_ms,
             ..Default::default()
         });
         written(&key, self.call(action).await?)
@@ -263,6 +275,7 @@ impl Stream {
             key,
             value,
             condition,
+            ttl_ms: self.ttl_ms,
             ..Default::default()
         });
         written(&row, self.call(action).await?)

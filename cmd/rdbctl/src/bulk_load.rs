@@ -6,6 +6,7 @@ use api::Applied;
 use client::collections::Layout;
 use client::load::{ITEMS_MAX, Row};
 use client::{Client, Error, LeaseId};
+use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::error::{CommandError, nothing_written, read_error, with_state};
 use crate::exit::Exit;
@@ -15,6 +16,9 @@ use crate::table::escape_field;
 /// The size of the keys and values in one step, unless it has a single row. Small steps do not
 /// delay the other collections of the group.
 const STEP_BYTES: usize = 512 << 10;
+
+/// While one step is synced, the next ones are sent and replicated.
+const STEPS_IN_FLIGHT: usize = 4;
 
 /// The collection that is loaded.
 pub(crate) struct BulkLoad<'t> {
@@ -60,12 +64,12 @@ impl<'t> BulkLoad<'t> {
     }
 
     pub(crate) async fn add_rows(&self, mut rows: &[Row]) -> Result<(), CommandError> {
-        while !rows.is_empty() {
-            let (step, rest) = rows.split_at(step_length(rows));
-            self.client.load_rows(self.name, step).await.map_err(read_error)?;
-            rows = rest;
-        }
-        Ok(())
+        let steps = std::iter::from_fn(|| {
+            let step = rows.split_off(..step_length(rows))?;
+            Some(self.client.load_rows(self.name, step))
+        });
+        let sent = stream::iter(steps).buffer_unordered(STEPS_IN_FLIGHT).try_collect::<()>();
+        sent.await.map_err(read_error)
     }
 
     pub(crate) async fn finish(&self, rows: u64, leases: u64) -> Result<(), CommandError> {

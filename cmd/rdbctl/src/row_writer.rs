@@ -3,8 +3,6 @@
 //! Rows are sent in windows. The window doubles while all its rows are accepted. When the role's
 //! limits reject some, it shrinks to the number that passed, and those rows are sent again after a
 //! pause. A throttled row was not applied, so sending it again is safe.
-//!
-//! Rows with a TTL are sent over HTTP, where the response confirms that the node applied the TTL.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,7 +13,6 @@ use client::{Client, Error};
 use futures::FutureExt;
 use futures::future::join_all;
 use records::Record;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::error::{CommandError, RequestKind};
@@ -28,13 +25,9 @@ pub(crate) const WINDOW_ROWS_MAX: usize = 2_048;
 /// shorter pause loses no allowance.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
 
-/// The maximum number of concurrent HTTP requests.
-const REQUESTS_MAX: usize = 64;
-
 pub(crate) struct RowWriter {
     stream: Stream,
     client: Client,
-    requests: Semaphore,
     /// The layout that all collections must have, whatever their rows say.
     layout: Option<Layout>,
     /// The layouts of the existing collections, once they were needed.
@@ -52,7 +45,6 @@ impl RowWriter {
         Self {
             stream: stream.fail_when_throttled(),
             client: client.clone(),
-            requests: Semaphore::new(REQUESTS_MAX),
             layout,
             existing: None,
             window: WINDOW_ROWS_MAX,
@@ -98,25 +90,20 @@ impl RowWriter {
 
     async fn put_row(&self, row: &Record) -> Result<(), Error> {
         let Record { collection, key, value, ttl_ms, .. } = row;
-        match ttl_ms.map(Duration::from_millis) {
-            Some(ttl) => {
-                let _permit = self.requests.acquire().await;
-                let put = self.client.kv(collection).put(key, value).ttl(ttl);
-                let put = if self.keeps_existing { put.if_absent() } else { put };
-                put.await.map(drop)
-            }
-            None if value.len() > self.native_bytes_max => {
-                let version = self.keeps_existing.then_some(0);
-                let put = self.client.put_through_etcd(collection, key, value, version);
-                Box::pin(put).await?.then_some(()).ok_or(Error::Conflict { present: None })
-            }
-            None if self.keeps_existing => {
-                let put =
-                    self.stream.put_if(collection, key.clone(), value.clone(), Condition::Absent);
-                put.await.map(drop)
-            }
-            None => self.stream.put(collection, key.clone(), value.clone()).await.map(drop),
+        if ttl_ms.is_none() && value.len() > self.native_bytes_max {
+            let version = self.keeps_existing.then_some(0);
+            let put = self.client.put_through_etcd(collection, key, value, version);
+            return Box::pin(put).await?.then_some(()).ok_or(Error::Conflict { present: None });
         }
+
+        let expiring = ttl_ms.map(|ms| self.stream.with_ttl(Duration::from_millis(ms)));
+        let stream = expiring.as_ref().unwrap_or(&self.stream);
+        let written = if self.keeps_existing {
+            stream.put_if(collection, key.clone(), value.clone(), Condition::Absent).await
+        } else {
+            stream.put(collection, key.clone(), value.clone()).await
+        };
+        written.map(drop)
     }
 
     /// Stores a batch. After each window, `report` gets the number of leading rows that are done,

@@ -8,7 +8,7 @@ mod fields;
 mod meter;
 
 use std::fmt;
-use std::io::BufRead;
+use std::io::{BufRead, Read};
 
 use api::limits::TTL_MS_MAX;
 use api::row::LeaseId;
@@ -17,7 +17,9 @@ use serde::{Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::InputFormat::{self, Consul, Etcd, Jsonl, Object, Scan};
-use crate::{ExportRow, ORDERED, Properties, Sink, at_line, decode, quoted, quoted_key};
+use crate::{
+    ExportRow, ORDERED, Properties, ROW_BYTES_MAX, Sink, at_line, decode, quoted, quoted_key,
+};
 pub(crate) use detect::{detect, starts, starts_after_comment};
 use fields::{CONSUL_API, ETCD_RESPONSE, ETCD_ROW, Fields, PAGE, ROW, Shape, is_empty_list};
 use meter::Meter;
@@ -80,13 +82,17 @@ pub(crate) fn write(
 }
 
 pub(crate) fn read(
-    from: impl BufRead,
+    mut from: impl BufRead,
     format: InputFormat,
     sink: &mut Sink<'_>,
 ) -> Result<(), String> {
     let meter = Meter::new();
-    let mut json = serde_json::Deserializer::from_reader(meter.watch(from));
     let mut reader = JsonReader { sink, format, meter: &meter, failure: None, expects_page: false };
+    let unread = if format == Jsonl { reader.read_lines(&mut from)? } else { Vec::new() };
+
+    let skipped_lines = meter.line() - 1;
+    let rest = Read::chain(&unread[..], from);
+    let mut json = serde_json::Deserializer::from_reader(meter.watch(rest));
 
     let mut is_first = true;
     let error = loop {
@@ -114,7 +120,7 @@ pub(crate) fn read(
         if error.is_io() {
             at_line(meter.line(), std::io::Error::from(error))
         } else {
-            syntax_error(&error)
+            syntax_error(&error, skipped_lines)
         }
     }))
 }
@@ -123,10 +129,11 @@ fn is_ordered(json: &str) -> bool {
     json.trim_matches('"') == ORDERED
 }
 
-fn syntax_error(error: &serde_json::Error) -> String {
+/// Describes the error of a parser that began after this many lines.
+fn syntax_error(error: &serde_json::Error, skipped_lines: u64) -> String {
     let text = error.to_string();
     let cause = text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause);
-    format!("line {}, column {}: {cause:.200}", error.line(), error.column())
+    format!("line {}, column {}: {cause:.200}", skipped_lines + error.line() as u64, error.column())
 }
 
 fn ambiguous([one, other]: [InputFormat; 2]) -> String {
@@ -196,6 +203,34 @@ impl<'de> Visitor<'de> for Value<'_, '_, '_> {
 }
 
 impl JsonReader<'_, '_> {
+    /// Reads as long as each line is one object. Returns the first other line, or its start.
+    ///
+    /// serde_json parses a slice several times as fast as a reader, which it takes byte by byte.
+    fn read_lines(&mut self, from: &mut impl BufRead) -> Result<Vec<u8>, String> {
+        let mut line = Vec::new();
+        loop {
+            line.clear();
+            let read = from.take(ROW_BYTES_MAX as u64).read_until(b'\n', &mut line);
+            read.map_err(|error| at_line(self.meter.line(), error))?;
+
+            // Nothing may be passed on from a line that is then read again.
+            let is_object = |json: &RawValue| json.get().starts_with('{');
+            if !line.ends_with(b"\n") || !serde_json::from_slice(&line).is_ok_and(is_object) {
+                return Ok(line);
+            }
+
+            let mut json = serde_json::Deserializer::from_slice(&line);
+            if let Err(error) = (Value { reader: self, place: Place::Top }).deserialize(&mut json) {
+                let skipped_lines = self.meter.line() - 1;
+                return Err(self
+                    .failure
+                    .take()
+                    .unwrap_or_else(|| syntax_error(&error, skipped_lines)));
+            }
+            self.meter.skip_line();
+        }
+    }
+
     fn is_detected(&self) -> bool {
         self.sink.options.format.is_none()
     }

@@ -1,9 +1,8 @@
 //! `rdbctl history`: lists the last revisions of an ordered collection.
 //!
 //! A watch only reads forwards, so the command reads windows of revisions, each older and twice as
-//! long as the one before. It filters by prefix itself, because a watch without matching events
-//! reports its position only every few seconds. A role that may read only the prefix has to wait
-//! for that, and so reads the whole history as one window.
+//! long as the one before. A role that may read only the prefix cannot learn where the history
+//! starts, and so searches for that, and reads all of it as one window.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -125,7 +124,7 @@ impl Search<'_> {
                 return Ok(Some(oldest));
             }
             let start = end.saturating_sub(length).max(oldest);
-            match self.read_window(Keys::all(), start, end).await {
+            match self.read_window(start, end).await {
                 Ok(()) => {
                     end = start;
                     length = length.saturating_mul(2);
@@ -165,7 +164,7 @@ impl Search<'_> {
         }
 
         // A full history is trimmed all the time.
-        while let Err(error) = self.read_window(keys.clone(), start, end).await {
+        while let Err(error) = self.read_window(start, end).await {
             if error.code() != Some("compacted") || start == end {
                 return Err(error);
             }
@@ -176,15 +175,16 @@ impl Search<'_> {
     }
 
     /// Adds the revisions after `start`, up to and including `end`.
-    async fn read_window(&mut self, keys: Keys, start: u64, end: u64) -> Result<(), Error> {
+    async fn read_window(&mut self, start: u64, end: u64) -> Result<(), Error> {
         let name = &self.args.collection;
+        let keys = Keys::prefix(&self.prefix);
         let options =
             if self.wants_times { Options::new(keys).times() } else { Options::new(keys) };
         let mut changes = Changes::open(self.client, name, options, start, self.timeout).await?;
         while let Some(events) = changes.next_until(end).await? {
             for event in &events {
                 let revision = event.row.version;
-                if revision <= end && event.row.key.starts_with(&self.prefix) {
+                if revision <= end {
                     self.found.entry(revision).or_default().add(event);
                 }
                 self.progress.count(|| format!("reading revision {revision}"));

@@ -68,7 +68,7 @@ pub(crate) fn detect(sample: &mut Sample<'_>) -> Result<InputFormat, String> {
             _ if outline.is_scan() => Ok(Scan),
             _ if is_list => outline.list_format().map_err(choose),
             _ if has_more => Ok(Jsonl),
-            Err(error) if sample.is_complete() => Err(syntax_error(&error)),
+            Err(error) if sample.is_complete() => Err(syntax_error(&error, 0)),
             _ if outline.is_wrapper() => Err(at_line(line, WRAPPED)),
             _ => {
                 let spans_lines = sample.bytes().trim_ascii().contains(&b'\n');

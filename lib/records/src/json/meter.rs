@@ -33,6 +33,11 @@ impl Meter {
         self.line.get()
     }
 
+    /// Counts a line that was read without the meter.
+    pub(super) fn skip_line(&self) {
+        self.line.set(self.line.get() + 1);
+    }
+
     pub(super) fn start_row(&self) {
         self.row.take();
     }
