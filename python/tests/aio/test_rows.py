@@ -148,6 +148,26 @@ async def test_a_prefix_is_deleted_in_steps(either, monkeypatch):
         await either.delete_prefix("")
 
 
+async def test_many_hashed_rows_share_their_requests(db, relayed, relay):
+    hashed = await db.create_collection(relayed.name, layout="hashed")
+    keys = [f"a/{n}" for n in range(50)]
+    for key in keys:
+        await hashed.put(key, key)
+
+    rows = await relayed.get_many([*keys, "missing"])
+    assert [row and row.key for row in rows] == [*keys, None]
+    assert await relayed.delete_prefix("a/") == len(keys)
+    assert len(relay.requests) < 10
+
+
+async def test_a_batch_that_is_too_large_is_sent_row_by_row(db, relayed, relay):
+    hashed = await db.create_collection(relayed.name, layout="hashed")
+    await hashed.put("a", "1")
+    relay.plan('"ops"', reject(413, "too_large"))
+
+    assert [row and row.value for row in await relayed.get_many(["a", "b"])] == [b"1", None]
+
+
 async def test_a_deletion_takes_smaller_steps_for_large_rows(relayed, relay):
     await relayed.push("a", *"1234")
     relay.plan('"delete"', reject(413, "too_large"))

@@ -57,7 +57,7 @@ class Collection:
         except Rejected as error:
             if error.code != "needs_ordered":
                 raise
-        return [await self._routes.get(key) for key in encoded]
+        return await self._routes.get_each(encoded)
 
     async def scan(
         self,

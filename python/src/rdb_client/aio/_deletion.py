@@ -59,6 +59,14 @@ class Deletion:
             self._deleted += outcome["results"][0]["deleted"] if "results" in outcome else len(keys)
 
     async def _delete_hashed(self, keys: list[bytes]) -> None:
-        for key in keys:
-            result = await _single_write.run(self._routes, _writes.delete(key), None)
-            self._deleted += result["deleted"]
+        if not keys:
+            return
+        deletes = [_writes.delete(key) for key in keys]
+        results = await self._routes.batch([delete.as_json() for delete in deletes], writes=True)
+        self._deleted += sum(result.get("deleted", 0) for result in results)
+
+        # A request of its own is retried, or raises the error.
+        for delete, result in zip(deletes, results, strict=True):
+            if "error" in result:
+                repeated = await _single_write.run(self._routes, delete, None)
+                self._deleted += repeated["deleted"]

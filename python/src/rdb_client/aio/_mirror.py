@@ -9,6 +9,7 @@ from .._arguments import as_seconds
 from .._clock import backoff, now
 from .._errors import AuthError, Error, Rejected, Unavailable
 from .._keys import KeyRange
+from .._values import Values
 from .._waiting import log
 from ._adapter import Event, block_until, sleep, spawn
 from ._routes import Routes
@@ -36,25 +37,29 @@ class Mirror(Mapping[str, bytes]):
         self._rejection_max = math.inf if max_age == math.inf else REJECTION_SECONDS_MAX
         # The first rejection of the credentials since the last confirmation, and its time.
         self._rejection: tuple[AuthError, float] | None = None
-        # Each batch replaces the dictionary, so that a reader never sees half of a transaction.
-        self._values: dict[str, bytes] = {}
+        self._values = Values({})
         self._confirmed_at = -math.inf
         self._is_closed = False
         # A fork does not copy the background work, so each process starts its own.
         self._ready_by_pid: dict[int, Event] = {}
         self._stopped_in_pid: int | None = None
+        # The watch that has read the first rows, which the same process continues.
+        self._first_watch_by_pid: dict[int, Watch] = {}
 
     def __repr__(self) -> str:
-        return f"<Mirror of {len(self._values)} rows in {self._routes.collection!r}>"
+        return f"<Mirror of {self._values.size} rows in {self._routes.collection!r}>"
 
     def __getitem__(self, key: str) -> bytes:
-        return self.snapshot()[key]
+        value = self._current().get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.snapshot())
 
     def __len__(self) -> int:
-        return len(self.snapshot())
+        return self._current().size
 
     def items(self) -> ItemsView[str, bytes]:
         return self.snapshot().items()
@@ -71,6 +76,9 @@ class Mirror(Mapping[str, bytes]):
 
     def snapshot(self) -> Mapping[str, bytes]:
         """Returns the current values, which later changes leave alone."""
+        return MappingProxyType(self._current().as_dict())
+
+    def _current(self) -> Values:
         if self._has_ended():
             raise Rejected("closed", "the mirror is closed, or its client or event loop is")
         if (age := self.age) > self._max_age:
@@ -79,7 +87,7 @@ class Mirror(Mapping[str, bytes]):
             error, rejected_at = rejection
             if now() - rejected_at > self._rejection_max:
                 raise AuthError(error.code, f"the mirror cannot be updated: {error.message}")
-        return MappingProxyType(self._values)
+        return self._values
 
     def close(self) -> None:
         """Ends its watch. Closing the client does so too."""
@@ -92,6 +100,7 @@ class Mirror(Mapping[str, bytes]):
     async def _load(self) -> None:
         async with Watch(self._routes, self._keys, None) as watch:
             await self._update(watch, wait=0)
+        self._first_watch_by_pid[os.getpid()] = watch
 
         # Servers fork right after they have loaded their application. A child that is forked during
         # another thread's TLS handshake can deadlock in OpenSSL, so the watch connects first.
@@ -139,10 +148,12 @@ class Mirror(Mapping[str, bytes]):
 
     async def _watch(self, pid: int, ready: Event) -> None:
         was_old = False
-        async with Watch(self._routes, self._keys, None) as watch:
-            # The first update has the rows, and the second opens the stream.
-            await self._update(watch, wait=0)
-            await self._update(watch, wait=0)
+        first_watch = self._first_watch_by_pid.pop(pid, None)
+        async with first_watch or Watch(self._routes, self._keys, None) as watch:
+            # A new watch has the rows in its first update, and opens the stream in the second.
+            if first_watch is None:
+                await self._update(watch, wait=0)
+                await self._update(watch, wait=0)
             ready.set()
 
             while self._is_followed_in(pid):
@@ -159,14 +170,10 @@ class Mirror(Mapping[str, bytes]):
         if pid != os.getpid():
             return
 
-        if batch:
-            values = {} if batch.reset else dict(self._values)
-            for event in batch.events:
-                if event.row:
-                    values[event.key] = event.row.value
-                else:
-                    values.pop(event.key, None)
-            self._values = values
+        if batch and batch.reset:
+            self._values = Values({it.key: it.row.value for it in batch.events if it.row})
+        elif batch:
+            self._values = self._values.after(batch.events)
         if watch._confirmed_at > self._confirmed_at:
             self._rejection = None
         self._confirmed_at = watch._confirmed_at

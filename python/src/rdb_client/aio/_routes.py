@@ -13,6 +13,8 @@ from ._nesting import check_outside_function
 from ._session import Session
 
 PAGE_ROWS = 1000
+# A reader that wants a second page probably wants all rows, and long pages cost less per row.
+LATER_PAGE_ROWS = 10_000
 READ_ATTEMPTS = 3
 
 # The most operations in a transaction, and the most comparisons.
@@ -31,6 +33,35 @@ class Routes:
             check_outside_function()
         response = await self.session.send(request)
         return response.json()
+
+    async def batch(self, operations: list[Json], writes: bool) -> list[Json]:
+        """Runs independent operations on either layout. A result may be an error."""
+        if writes:
+            check_outside_function()
+        body = json_body({"ops": operations})
+        request = Request("POST", target("batch", self.collection), body, writes=writes)
+        try:
+            response = await self.session.send(request)
+        except Rejected as error:
+            if error.code != "too_large":
+                raise
+            return [{"error": {"code": error.code}} for _ in operations]
+        results: list[Json] = response.json()["results"]
+        return results
+
+    async def get_each(self, keys: Sequence[bytes]) -> list[Row | None]:
+        """Reads rows of either layout, each at an instant of its own."""
+        rows: list[Row | None] = []
+        for first in range(0, len(keys), TXN_PARTS_MAX):
+            batch = keys[first : first + TXN_PARTS_MAX]
+            results = await self.batch([{"get": encode(key=key)} for key in batch], writes=False)
+            for key, result in zip(batch, results, strict=True):
+                # A request of its own is retried, or raises the error.
+                if "error" in result:
+                    rows.append(await self.get(key))
+                else:
+                    rows.append(decode_row(result["row"]) if result["row"] else None)
+        return rows
 
     async def read(self, operations: list[Json]) -> tuple[list[Json], int]:
         """Returns the results of a transaction that only reads, and the current revision."""
@@ -87,7 +118,8 @@ class Routes:
         """Lists up to `limit` rows of either layout."""
         cursor = None
         while limit > 0 and not keys.is_empty:
-            page = await self.list_page(keys, limit=min(limit, PAGE_ROWS), cursor=cursor)
+            page_rows = PAGE_ROWS if cursor is None else LATER_PAGE_ROWS
+            page = await self.list_page(keys, limit=min(limit, page_rows), cursor=cursor)
             yield page
 
             limit -= len(page["rows"])
