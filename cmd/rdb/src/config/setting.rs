@@ -187,9 +187,10 @@ settings! {
         "Maximum election timeout. Each follower picks a random timeout between raft.election_min \
          and this value.";
 
-    STORAGE_MAP_SIZE: "storage" "map_size", Kind::Size, Some("64GiB"), "",
+    STORAGE_MAP_SIZE: "storage" "map_size", Kind::Size, None, "256GiB",
         "Size limit of the log, and of each group's state, for client writes. This reserves \
-         address space, not disk space.";
+         address space, not disk space. The default is 256GiB, or 64GiB if the process has less \
+         than 32TiB of address space.";
     STORAGE_MEMORY_BUDGET: "storage" "memory_budget", Kind::Size, None, "256MiB",
         "Memory that all groups of the node share for recent log entries, open transactions and \
          caches, at least 16MiB. The default is a quarter of limits.memory, up to 1GiB.";

@@ -11,13 +11,22 @@ const LOGS_PER_MAP: u64 = 4;
 const MAP_BYTES_MIN: u64 = 16 << 20;
 // The maps of 65 groups and of the log must fit in a 47-bit address space.
 const MAP_BYTES_MAX: u64 = 1 << 40;
+/// It holds 30 GB of values of any size, with their history and free pages.
+const MAP_BYTES_DEFAULT: u64 = 256 << 30;
+/// With less address space, the maps of many groups would not fit. Some ARM64 kernels have 512 GiB.
+const AMPLE_ADDRESSES: u64 = 32 << 40;
+const SMALL_MAP_BYTES: u64 = 64 << 30;
 const LOG_BYTES_MIN: u64 = 4 << 10;
 /// The valid scrub windows. With more than a month, corruption could reach a majority unnoticed.
 const SCRUB_WINDOWS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
 
 pub(super) fn options(check: &mut Checker<'_>, groups: u32) -> raft::StorageOptions {
-    let map = check.within(&setting::STORAGE_MAP_SIZE, MAP_BYTES_MIN..=MAP_BYTES_MAX);
+    let map = match check.merged.value(&setting::STORAGE_MAP_SIZE) {
+        Some(_) => check.within(&setting::STORAGE_MAP_SIZE, MAP_BYTES_MIN..=MAP_BYTES_MAX),
+        None if disk::machine::addresses() < AMPLE_ADDRESSES => SMALL_MAP_BYTES,
+        None => MAP_BYTES_DEFAULT,
+    };
     let scrub_window = check.duration(&setting::STORAGE_SCRUB_WINDOW);
     if !SCRUB_WINDOWS.contains(&scrub_window) {
         let (min, max) = SCRUB_WINDOWS.into_inner();

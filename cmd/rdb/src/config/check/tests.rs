@@ -43,7 +43,7 @@ fn defaults_fill_what_the_file_leaves_out() {
     assert_eq!(config.peer.tls.key, Path::new("/etc/rdb/a.key"));
     assert_eq!(config.node.groups, 2);
     assert_eq!(config.node.timers.election_max, Duration::from_millis(800));
-    assert_eq!(config.node.storage.map_bytes, 64 << 30);
+    assert_eq!(config.node.storage.map_bytes, 256 << 30);
     assert_eq!(config.server.value_bytes_max, limits::VALUE_BYTES_DEFAULT);
     assert_eq!(config.server.request_timeout, limits::REQUEST_TIMEOUT_DEFAULT);
     assert!((1..=4).contains(&config.workers));
