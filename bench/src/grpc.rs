@@ -112,7 +112,7 @@ fn connections(server: &Server) -> Turns<Arc<GrpcConnection>> {
     )
 }
 
-fn port(base: &str) -> Result<u16, String> {
+pub(crate) fn port(base: &str) -> Result<u16, String> {
     let port = base.parse().ok().and_then(|base: Uri| base.port_u16());
     port.ok_or_else(|| format!("{base} has no port"))
 }

@@ -12,6 +12,7 @@
 //! * Nodes have the default [`settings`]. A [`launcher`] changes their ports or their machines.
 //! * [`against`] compares two clusters of rdb that differ in build, size or age.
 //! * [`backup`] measures a backup and its restore, and [`phases`] the effect on clients.
+//! * [`features`] times each feature through each interface, also with a [`command`].
 //! * [`idle_nodes`] measures the cost of an idle node.
 //! * [`train`] exercises a build for profile-guided optimization.
 //! * [`table`] prints results as Markdown.
@@ -33,11 +34,13 @@ mod capacity;
 mod cell;
 mod cgroup;
 mod chart;
+mod command;
 mod disk_usage;
 mod echo;
 mod etcd;
 mod etcd_api;
 mod etcd_proxy;
+mod features;
 mod fill;
 mod folder;
 mod grpc;
@@ -79,6 +82,7 @@ Examples:
   bench scale-out --nodes 3,9
   bench against /path/to/rdb --only https,grpc --clients 64,256 --rounds 20 --seconds 2
   bench against --other-set runtime.workers=1 --only grpc/get
+  bench features --only import,history --rows 20000
   bench etcd compare --chart docs/speed.svg
   bench etcd compare --other old/rdb --only batch-update,update-1
   bench etcd compare --objects 1000000 --only count,first-page --rdb-alone
@@ -111,6 +115,8 @@ enum Benchmark {
     Against(Against),
     /// Measure a scheduled, encrypted backup under load, and its restore.
     Backup(backup::Backup),
+    /// Time each feature through each interface, at two sizes, as ratios to a yardstick.
+    Features(features::Features),
     /// Measure what an idle node costs in clusters of different sizes.
     IdleNodes(idle_nodes::IdleNodes),
     /// Measure the etcd API: its speed and recovery against etcd, or a large store.
@@ -167,6 +173,7 @@ fn main() -> ExitCode {
             Benchmark::ScaleOut(capacity) => Box::pin(capacity.run()).await,
             Benchmark::Against(against) => against.run().await,
             Benchmark::Backup(backup) => Box::pin(backup.run()).await,
+            Benchmark::Features(features) => Box::pin(features.run()).await,
             Benchmark::IdleNodes(idle) => Box::pin(idle.run()).await,
             Benchmark::Etcd(etcd) => Box::pin(etcd.run()).await,
             Benchmark::Train(train) => Box::pin(train.run()).await,

@@ -12,7 +12,10 @@ pub(crate) fn run(root: &Path, name: &str, arguments: &[&str]) -> Result<bool, S
         "sim" => (&[name], &[]),
         "chaos" | "crashes" => (&[name, "rdb", "rdbctl"], &[Toolset::Faults]),
         "overload" => (&[name, "rdb", "rdbctl"], &[Toolset::Containers]),
-        _ => (&[name, "rdb", "rdbctl", "sim", "chaos", "crashes", "overload"], &[Toolset::Faults]),
+        _ => (
+            &[name, "rdb", "rdbctl", "sim", "chaos", "crashes", "overload"],
+            &[Toolset::Faults, Toolset::Cluster, Toolset::Training],
+        ),
     };
     setup::require(root, tools)?;
     let folder = Build::Optimized.compile(root, programs)?;

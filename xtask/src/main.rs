@@ -67,8 +67,8 @@ const USAGE: &str = "usage: cargo xtask <command>
   helm [NAME...]
          run all tests of the Helm chart on a real Kubernetes, or those with NAME in their name
   soak [--rounds N]
-         run the long container tests and the Helm tests once, then simulations, chaos, crashes and
-         overload N times with new seeds (default: 20)
+         run the long container, Helm and large-store tests once, then simulations, chaos, crashes
+         and overload N times with new seeds (default: 20)
   bench compare [--quick] [--only PATH/OP,...] [--json FILE]
          measure rdb, etcd (five members each) and the machine's limits in one run
   bench latency [--round-trips MS,...]
@@ -81,6 +81,8 @@ const USAGE: &str = "usage: cargo xtask <command>
          compare this rdb with another build, size or age, in alternating runs
   bench backup [--megabytes N]
          measure a scheduled backup, its effect on clients, and its restore
+  bench features [--rows N] [--only WORD,...]
+         time each feature through each interface, as ratios to a yardstick
   bench idle-nodes [--nodes N,...]
          measure the cost of an idle node in clusters of different sizes
   bench etcd compare|large|recovery

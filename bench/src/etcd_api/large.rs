@@ -5,21 +5,24 @@
 
 mod peaks;
 
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::{Args, value_parser};
-use tests::{Cluster, binary};
+use nix::sys::signal::Signal;
+use tempfile::TempDir;
+use tests::Cluster;
 use tokio::process::Command;
 use tokio::time::sleep;
 
 use self::peaks::Peaks;
 use super::member::{Member, bootstrap_rdb, supervise};
+use super::reboot;
 use super::workloads::{RunningWorkload, Values, WorkloadResult, Workloads, parse_objects};
 use crate::cgroup::Cgroup;
 use crate::table::{self, NO_VALUE, mib};
-use crate::{disk_usage, folder, settings};
+use crate::{command, disk_usage, folder, settings};
 
 /// Writes outlast a long stall, which then shows in their errors and latency.
 const WRITE_ATTEMPTS: u32 = 1_000;
@@ -29,6 +32,10 @@ const WRITES_LEAD: Duration = Duration::from_secs(1);
 const WRITES_END_MAX: Duration = Duration::from_secs(120);
 
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// These files are in the run's folder, where its tools run.
+const SNAPSHOT_FILE: &str = "snapshot.db";
+const BACKUP_FILE: &str = "large.backup";
 
 const COLUMNS: [&str; 8] = [
     "phase",
@@ -47,20 +54,28 @@ enum Phase {
     /// Runs this workload's operation once, on the newest node.
     Read(&'static str),
     Restart,
-    Backup,
+    Reboot,
+    EtcdSnapshot,
     Join,
+    Backup,
+    /// Wipes all nodes, and restores the backup into the first.
+    Restore,
 }
 
-const PHASES: [(&str, Phase); 9] = [
+const PHASES: [(&str, Phase); 13] = [
     ("create", Phase::Create),
     ("count", Phase::Read("count")),
     ("first page", Phase::Read("first-page")),
     ("list all", Phase::Read("list-all")),
+    ("start after a reboot", Phase::Reboot),
+    ("etcd snapshot", Phase::EtcdSnapshot),
     ("restart after a kill", Phase::Restart),
     ("count after the restart", Phase::Read("count")),
-    ("back up", Phase::Backup),
     ("fill a second node", Phase::Join),
     ("count on the second node", Phase::Read("count")),
+    ("back up", Phase::Backup),
+    ("restore", Phase::Restore),
+    ("count after the restore", Phase::Read("count")),
 ];
 
 /// The arguments of `bench etcd large`.
@@ -72,15 +87,15 @@ pub(crate) struct Large {
     #[command(flatten)]
     values: Values,
     /// The memory limit of each node, including its page cache.
-    #[arg(long, default_value_t = 4_096, value_parser = value_parser!(u32).range(128..))]
+    #[arg(long, default_value_t = 2_048, value_parser = value_parser!(u32).range(128..))]
     memory_mib: u32,
-    /// Overwrites per second during the reads, the backup and the filling of the second node.
+    /// Overwrites per second during the phases in which the first node serves.
     #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..=100_000))]
     rate: u32,
     /// Seconds after which a phase fails.
     #[arg(long, default_value_t = 1_800, value_parser = value_parser!(u32).range(1..))]
     phase_timeout: u32,
-    /// A setting of the nodes, such as `storage.map_size=256GiB`. May be repeated.
+    /// A setting of the nodes, such as `storage.map_size=512GiB`. May be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
 }
@@ -92,7 +107,7 @@ struct Scenario<'a> {
     cgroups: Vec<Cgroup>,
     cluster: Cluster,
     workloads: Workloads,
-    rdbctl: PathBuf,
+    folder: TempDir,
     arguments: &'a Large,
     logs: &'a Path,
 }
@@ -107,10 +122,11 @@ struct PhaseReport {
 
 impl Large {
     pub(super) async fn run(&self, logs: &Path) -> Result<(), String> {
+        command::run(command::tool(logs, "etcdctl").arg("version")).await?;
         let mut scenario = Scenario {
             members: Vec::new(),
             cgroups: Vec::new(),
-            rdbctl: binary::built("rdbctl"),
+            folder: folder::temporary()?,
             workloads: Workloads::build(self.objects, &self.values).await?,
             cluster: bootstrap_rdb(1, settings::change(settings::defaults(), &self.set)?).await,
             arguments: self,
@@ -146,14 +162,14 @@ impl Large {
 impl Scenario<'_> {
     async fn measure(&mut self, phase: Phase, report: &mut PhaseReport) -> Result<(), String> {
         let writer = match phase {
-            Phase::Create | Phase::Restart => None,
-            Phase::Read(_) | Phase::Backup | Phase::Join => {
+            Phase::Create | Phase::Restart | Phase::Reboot | Phase::Restore => None,
+            Phase::Read(_) | Phase::EtcdSnapshot | Phase::Backup | Phase::Join => {
                 let writer = self.start_writes("background-writes")?;
                 sleep(WRITES_LEAD).await;
                 Some(writer)
             }
         };
-        self.change_nodes(phase)?;
+        self.change_nodes(phase).await?;
         let start = Instant::now();
         let work = supervise(&self.members, self.timeout(), self.perform(phase));
         let ended = tokio::select! {
@@ -164,6 +180,10 @@ impl Scenario<'_> {
         // A workload's own time excludes the start of its process.
         let workload = ended.clone().ok().flatten();
         report.seconds = Some(workload.map_or(start.elapsed().as_secs_f64(), |own| own.seconds));
+        if matches!(phase, Phase::Restore) && ended.is_ok() {
+            self.start_node(0)?;
+            supervise(&self.members, self.timeout(), self.first().wait_serving()).await?;
+        }
         let written = match writer {
             Some(writer) => {
                 supervise(&self.members, WRITES_END_MAX, writer.finish()).await.flatten().map(Some)
@@ -179,15 +199,21 @@ impl Scenario<'_> {
         }
     }
 
-    /// Restarts or adds a node, if the phase begins with that.
-    fn change_nodes(&mut self, phase: Phase) -> Result<(), String> {
+    /// Restarts, adds or wipes nodes, if the phase begins with that.
+    async fn change_nodes(&mut self, phase: Phase) -> Result<(), String> {
         match phase {
             Phase::Restart => self.members.iter_mut().try_for_each(Member::restart),
+            Phase::Reboot => {
+                self.first().stop(Signal::SIGTERM).await?;
+                reboot::simulate(self.folder.path(), &self.first().data).await?;
+                self.members.iter_mut().try_for_each(Member::restart)
+            }
             Phase::Join => {
                 let index = self.cluster.prepare_node(0);
                 self.start_node(index)
             }
-            Phase::Create | Phase::Read(_) | Phase::Backup => Ok(()),
+            Phase::Restore => self.members.drain(..).try_for_each(|mut member| member.wipe()),
+            Phase::Create | Phase::Read(_) | Phase::EtcdSnapshot | Phase::Backup => Ok(()),
         }
     }
 
@@ -200,8 +226,10 @@ impl Scenario<'_> {
                 let running = self.workloads.start(name, &newest.url(), &[self.timeout_flag()])?;
                 return running.finish().await.map(Some);
             }
-            Phase::Restart => self.first().wait_serving().await,
+            Phase::Restart | Phase::Reboot => self.first().wait_serving().await,
+            Phase::EtcdSnapshot => self.save_snapshot().await?,
             Phase::Backup => self.back_up().await?,
+            Phase::Restore => self.restore().await?,
             Phase::Join => {
                 // A new node is ready once its replicas have caught up.
                 while !self.cluster.node(1).client.is_ready().await {
@@ -212,27 +240,52 @@ impl Scenario<'_> {
         Ok(None)
     }
 
-    /// Takes a backup, and deletes it to make space for the second node.
+    async fn save_snapshot(&self) -> Result<(), String> {
+        let mut etcdctl = self.tool("etcdctl");
+        etcdctl.args(["--endpoints", &self.first().url(), "snapshot", "save", SNAPSHOT_FILE]);
+        command::run(&mut etcdctl).await?;
+        self.delete(SNAPSHOT_FILE)
+    }
+
     async fn back_up(&self) -> Result<(), String> {
-        let folder = folder::temporary()?;
-        let mut rdbctl = Command::new(&self.rdbctl);
-        rdbctl.env_clear().args(["--endpoints", self.cluster.node(0).client.base()]);
-        rdbctl.arg("--cacert").arg(&self.cluster.ca);
-        rdbctl.arg("backup").arg(folder.path().join("large.backup"));
-        let status = rdbctl.stdout(Stdio::null()).kill_on_drop(true).status().await;
-        let status = status.map_err(|error| format!("start rdbctl: {error}"))?;
-        if !status.success() {
-            return Err(format!("rdbctl ended with {status}"));
-        }
-        eprintln!("bench: the backup has {:.0} MiB", mib(disk_usage::allocated(folder.path())));
-        Ok(())
+        let mut rdbctl = self.tool("rdbctl");
+        rdbctl.args(["--endpoints", self.cluster.node(0).client.base()]);
+        rdbctl.arg("--cacert").arg(&self.cluster.ca).args(["backup", BACKUP_FILE]);
+        command::run(&mut rdbctl).await.map(drop)
+    }
+
+    async fn restore(&self) -> Result<(), String> {
+        let [program, wrapper @ ..] = self.cgroups.first().ok_or("there is no node")?.wrapper();
+        let mut restore = self.tool(&program);
+        restore.args(wrapper).args(["rdb", "restore", BACKUP_FILE, "--config"]);
+        command::run(restore.arg(self.cluster.directory().join("node-0.toml"))).await?;
+        self.delete(BACKUP_FILE)
+    }
+
+    /// Deletes a file, to make space for the next phase.
+    fn delete(&self, file: &str) -> Result<(), String> {
+        let allocated = disk_usage::allocated(self.folder.path());
+        eprintln!("bench: {file} has {:.0} MiB", mib(allocated));
+        fs::remove_file(self.folder.path().join(file)).map_err(|error| format!("{file}: {error}"))
+    }
+
+    fn tool(&self, name: &str) -> Command {
+        command::tool(self.folder.path(), name)
     }
 
     fn start_node(&mut self, index: usize) -> Result<(), String> {
         let node = self.cluster.node(index);
-        let cgroup = Cgroup::create(&node.name, u64::from(self.arguments.memory_mib) << 20)?;
-        self.members.push(Member::start_rdb(node, &cgroup.wrapper(), self.logs)?);
-        self.cgroups.push(cgroup);
+        if self.cgroups.len() <= index {
+            let limit_bytes = u64::from(self.arguments.memory_mib) << 20;
+            self.cgroups.push(Cgroup::create(&node.name, limit_bytes)?);
+        }
+
+        let cgroup = self.cgroups.get(index).ok_or("the nodes start in order")?;
+        let mut wrapper = cgroup.wrapper().to_vec();
+        if index == 0 {
+            wrapper.extend(reboot::wrapper(self.folder.path())?);
+        }
+        self.members.push(Member::start_rdb(node, &wrapper, self.logs)?);
         Ok(())
     }
 

@@ -3,9 +3,7 @@
 //! In each round, each [`system`] runs alone on a new store, and goes through the phases in order.
 //! The last member fails, the second serves backups, and the first takes the [`probe`]'s writes.
 
-mod command;
 mod probe;
-mod reboot;
 mod system;
 
 use std::collections::BTreeMap;
@@ -21,7 +19,7 @@ use self::system::System;
 use super::workloads::{Values, Workloads, parse_objects};
 use crate::row::{geometric_mean, median, share};
 use crate::table::{self, NO_VALUE};
-use crate::{disk_usage, etcd};
+use crate::{command, disk_usage, etcd};
 
 /// A phase or a workload that takes longer than this counts as stuck.
 const PHASE_MAX: Duration = Duration::from_secs(1_800);

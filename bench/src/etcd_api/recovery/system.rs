@@ -9,10 +9,11 @@ use tempfile::TempDir;
 use tests::{Cluster, binary};
 use tokio::process::Command;
 
-use super::command::{self, run};
 use super::probe::{Timing, retry, verify_count};
-use super::{PHASE_MAX, Phase, reboot};
+use super::{PHASE_MAX, Phase};
+use crate::command::{self, run};
 use crate::etcd_api::member::{Member, NODES, bootstrap_rdb, supervise, wait_idle};
+use crate::etcd_api::reboot;
 use crate::etcd_api::workloads::{WorkloadResult, Workloads};
 use crate::phases::until;
 use crate::{folder, settings};

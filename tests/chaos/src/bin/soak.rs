@@ -28,8 +28,12 @@ const RANDOM_DISKS: &[&str] = &["test", "--profile", "namespaces", "random_rows_
 /// The tests that damage loop devices and cut their power, as arguments of xtask.
 const DEVICES: &[&str] = &["test", "--profile", "devices"];
 
-/// Run the container and Helm tests, then repeat the simulation, chaos, crash, overload, disk and
-/// device tests.
+/// Every bulk path on a store of about four times its node's memory, as arguments of xtask.
+const LARGE_STORE: &[&str] =
+    &["bench", "etcd", "large", "--objects", "300000", "--memory-mib", "256"];
+
+/// Run the container, Helm and large-store tests, then repeat the simulation, chaos, crash,
+/// overload, disk and device tests.
 #[derive(Debug, Parser)]
 struct Args {
     /// How many times to run each program.
@@ -74,6 +78,11 @@ fn main() -> ExitCode {
         suites.push(("helm", &["helm"]));
     } else {
         println!("NOT TESTED: the Helm chart, because this machine cannot run its Kubernetes");
+    }
+    if nix::unistd::geteuid().is_root() {
+        suites.push(("large-store", LARGE_STORE));
+    } else {
+        println!("NOT TESTED: a store that exceeds its node's memory, whose cgroup needs root");
     }
     let mut repeated = vec![("disks", RANDOM_DISKS)];
     if can_damage_devices() {

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::command::{run, tool};
+use crate::command::{run, tool};
 
 const BOOT_ID_FILE: &str = "boot-id";
 const MOUNT_BOOT_ID: &str = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
