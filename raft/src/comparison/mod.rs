@@ -30,6 +30,7 @@ use api::wire::peer::comparison_client::ComparisonClient;
 use api::wire::peer::comparison_server::Comparison;
 use api::{GroupId, NodeId, majority};
 use disk::blocking;
+use state::digest::Digest;
 use state::source;
 use state::store::PERIOD;
 
@@ -50,13 +51,13 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// Compares the replica until it differs from a majority. Returns that majority, and the cause.
 pub async fn run(cluster: &Cluster, group: &Group) -> (BTreeSet<NodeId>, String) {
     let mut previous: Option<TimedDigest> = None;
+    let mut confirmed = None;
     let mut was_different = false;
     let mut was_outvoted = false;
     loop {
         // The other replicas have had a period to reach the index of the previous digest.
-        let Some(own) = std::mem::replace(&mut previous, next_digest(group).await) else {
-            continue;
-        };
+        let next = next_digest(group, confirmed.clone()).await;
+        let Some(own) = std::mem::replace(&mut previous, next) else { continue };
         let Some(others) = ask_voters(cluster, group.gid, own.digest.index).await else {
             group.digests.forget_results();
             continue;
@@ -76,11 +77,13 @@ pub async fn run(cluster: &Cluster, group: &Group) -> (BTreeSet<NodeId>, String)
 
         let Some(difference) = verdict::difference(cluster.me, &parts, &others, &voters) else {
             group.digests.record_equal(own.taken_at);
+            confirmed = Some(own.digest);
             was_outvoted = false;
             was_different = false;
             continue;
         };
 
+        confirmed = None;
         let cause = describe(cluster, &difference, own.digest.index);
         tracing::warn!(group = %group.gid, "replicas differ: {cause}");
         if was_different {
@@ -95,14 +98,21 @@ pub async fn run(cluster: &Cluster, group: &Group) -> (BTreeSet<NodeId>, String)
 }
 
 /// Waits for the next period, hashes the state, and offers the digest to the other replicas.
-async fn next_digest(group: &Group) -> Option<TimedDigest> {
+///
+/// An idle group offers its `confirmed` digest again, because hashing takes longer with each
+/// collection. One that has differed is never reused, so that S4 has two independent comparisons.
+async fn next_digest(group: &Group, confirmed: Option<Digest>) -> Option<TimedDigest> {
     let period_view = timeout(IDLE_TIMEOUT, group.store.next_period()).await;
     let period_view = period_view.ok().and_then(Result::ok);
 
     let store = group.store.clone();
     let hash = move || {
         let view = period_view.map_or_else(|| store.view(), Ok);
-        let digest = view.and_then(|view| view.digest(store.group()));
+        let digest = view.and_then(|view| {
+            let index = view.applied_index()?;
+            let current = confirmed.filter(|digest| digest.index == index);
+            current.map_or_else(|| view.digest(store.group()), Ok)
+        });
         let digest = digest.inspect_err(|fault| store.report_damage(fault)).ok()?;
         Some((digest, source::read(store.directory())))
     };
