@@ -9,8 +9,6 @@ use disk::Fault;
 use super::SLICE_ROWS;
 use crate::format::fences::Fence;
 use crate::format::key::{self, Partition};
-use crate::format::seal::Record;
-use crate::format::shards::Shard;
 use crate::overlay::RwTxn;
 use crate::rows::table::RowTable;
 
@@ -26,11 +24,12 @@ pub(crate) fn step(
     let Some(fence) = unswept else { return Ok(()) };
 
     let mut left = rows_max as usize;
-    // Earlier entries of this transaction may have assigned shards.
+    // Earlier entries of this transaction may have added rows.
     rows.write_records(txn)?;
-    let shards = Shard::read_all(&rows.tables, txn)?;
-    let of_kind = |kind| shards.iter().map(move |(shard, _)| (*shard, collection.with_kind(kind)));
-    for (shard, id) in RowKind::ALL.into_iter().flat_map(of_kind) {
+    let occupancy = rows.summary.occupancy.clone();
+    let ids = RowKind::ALL.map(|kind| collection.with_kind(kind));
+    let partitions = ids.map(|id| occupancy.occupied(id).iter().map(move |shard| (shard, id)));
+    for (shard, id) in partitions.into_iter().flatten() {
         while rows.has_rows(txn, Partition { shard, collection: id })? {
             if left == 0 {
                 return Ok(());
