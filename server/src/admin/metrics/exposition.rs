@@ -118,21 +118,28 @@ impl Family<'_> {
     fn line(&mut self, suffix: &str, values: &[&str], le: Option<&str>, value: impl Display) {
         let Metric { name, labels, .. } = self.metric;
         assert_eq!(labels.len(), values.len(), "wrong number of labels for {name}");
-        put(self.text, format_args!("{name}{suffix}"));
+        self.text.extend([name, suffix]);
         let pairs = labels.iter().copied().zip(values.iter().copied());
-        let mut open = '{';
+        let mut open = "{";
         for (label, value) in pairs.chain(le.map(|bound| ("le", bound))) {
-            put(self.text, format_args!("{open}{label}=\"{}\"", escaped(value)));
-            open = ',';
+            self.text.extend([open, label, "=\""]);
+            put_escaped(self.text, value);
+            self.text.push('"');
+            open = ",";
         }
-        let close = if open == ',' { "}" } else { "" };
+        let close = if open == "," { "}" } else { "" };
         put(self.text, format_args!("{close} {value}\n"));
     }
 }
 
-/// Escapes a label's value for use between quotes.
-fn escaped(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+/// Writes a label's value for use between quotes.
+fn put_escaped(text: &mut String, value: &str) {
+    for character in value.chars() {
+        match character {
+            '\\' | '"' | '\n' => text.extend(character.escape_default()),
+            _ => text.push(character),
+        }
+    }
 }
 
 fn put(text: &mut String, what: std::fmt::Arguments<'_>) {
