@@ -111,10 +111,11 @@ fn mark_end(cell: &str) -> String {
 }
 
 fn cut(cell: &str) -> String {
-    if cell.chars().count() <= CELL_CHARS_MAX {
-        return cell.to_owned();
+    let mut offsets = cell.char_indices().map(|(offset, _)| offset);
+    match (offsets.nth(CELL_CHARS_MAX - CUT.len()), offsets.nth(CUT.len() - 1)) {
+        (Some(end), Some(_)) => [cell.split_at(end).0, CUT].concat(),
+        _ => cell.to_owned(),
     }
-    cell.chars().take(CELL_CHARS_MAX - CUT.len()).collect::<String>() + CUT
 }
 
 #[cfg(test)]

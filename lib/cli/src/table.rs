@@ -1,6 +1,10 @@
 //! Lays out rows in aligned columns without borders.
 
-use comfy_table::{Table, presets};
+use std::iter;
+
+use unicode_width::UnicodeWidthStr;
+
+const GAP: usize = 2;
 
 /// Returns one line for the header and one for each row, each indented by `indent` spaces.
 ///
@@ -11,14 +15,28 @@ pub fn align(
     rows: impl IntoIterator<Item = impl IntoIterator<Item = String>>,
     indent: usize,
 ) -> String {
-    let header: Vec<_> = header.into_iter().collect();
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(header);
-    table.add_rows(rows.into_iter().map(|row| row.into_iter().collect::<Vec<_>>()));
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
+    let header = header.into_iter().map(|name| name.to_string()).collect();
+    let lines: Vec<Vec<String>> =
+        iter::once(header).chain(rows.into_iter().map(Vec::from_iter)).collect();
+
+    let mut widths = Vec::new();
+    for cells in &lines {
+        widths.resize(widths.len().max(cells.len()), 0);
+        for (width, cell) in widths.iter_mut().zip(cells) {
+            *width = cell.width().max(*width);
+        }
     }
-    table.lines().map(|line| format!("{:indent$}{}\n", "", line.trim_end())).collect()
+
+    let mut text = String::new();
+    for cells in lines {
+        let mut line = " ".repeat(indent);
+        for (width, cell) in widths.iter().zip(cells) {
+            line.push_str(&cell);
+            line.extend(iter::repeat_n(' ', width - cell.width() + GAP));
+        }
+        text.extend([line.trim_end(), "\n"]);
+    }
+    text
 }
 
 #[cfg(test)]

@@ -14,6 +14,11 @@ pub enum Text {
 
 /// Escapes C0, DEL, C1, Unicode's line separators, and bidirectional overrides and isolates.
 pub fn escape(text: &str, kind: Text) -> String {
+    // Most text is plain, and copying it whole is much faster.
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'\\') {
+        return text.to_owned();
+    }
+
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         let is_control =
