@@ -70,7 +70,7 @@ async fn a_repeated_batch_writes_nothing_again() {
     cluster.shell("rdbctl put rows a later && rdbctl put rows b later").ok();
 
     assert_eq!(cluster.shell(&send).ok(), first);
-    assert_eq!(cluster.shell("rdbctl get rows a && rdbctl get rows b").ok(), "laterlater");
+    assert_eq!(cluster.shell("rdbctl get rows a && rdbctl get rows b").ok(), "later\nlater\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
