@@ -4,6 +4,8 @@
 //! in the unused bytes of its pages. This one reads [ahead](super::lookahead), and writes zeros
 //! there. Each page follows the pages that it refers to, so a check reads the copy in order.
 
+#![expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
+
 use std::io::{self, Read, Write};
 
 use super::census::Census;

@@ -3,6 +3,8 @@
 //! Transaction N writes meta page N mod 2, so the two pages belong to consecutive transactions.
 //! The free list confirms this: the newest transaction must have freed the previous one's root.
 
+#![expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
+
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -1,5 +1,7 @@
 //! Parses, checks and rewrites the nodes of one branch or leaf page.
 
+#![expect(clippy::host_endian_bytes, reason = "LMDB files use native byte order")]
+
 use super::damage::{Damage, expect};
 use super::field::{put, u16_at, u32_at, u64_at};
 use super::meta::ROOT_AT;
