@@ -5,7 +5,7 @@
 //! group's source of truth is its snapshot and its log, and an inconsistent state is rebuilt from
 //! them.
 //!
-//! [`one_pass`] only finds out whether there is a problem, and reads each page once.
+//! `one_pass` only finds out whether there is a problem, and reads each page once.
 //! [`View::verify`] makes the same checks with lookups, and so can describe it.
 
 mod ledger;
