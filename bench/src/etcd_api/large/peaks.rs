@@ -8,17 +8,22 @@ use tokio::time::sleep;
 
 use crate::cgroup::Cgroup;
 use crate::etcd_api::member::Member;
-use crate::table::mib;
+use crate::table::{NO_VALUE, mib};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The highest samples, in MiB.
-#[derive(Default)]
+/// The highest samples, in MiB. A phase in which no node runs has none.
 pub(super) struct Peaks {
     pub(super) anonymous: f64,
     pub(super) with_page_cache: f64,
     pub(super) disk: f64,
+}
+
+impl Default for Peaks {
+    fn default() -> Self {
+        Self { anonymous: NO_VALUE, with_page_cache: NO_VALUE, disk: NO_VALUE }
+    }
 }
 
 impl Peaks {
