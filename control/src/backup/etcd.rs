@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes};
 use futures::{StreamExt, stream};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
 use api::backup::{BackupId, Spool};
@@ -40,7 +41,11 @@ struct Download {
     /// The frames that were fetched and not returned yet, and the offset after them.
     frames: Bytes,
     offset: u64,
+    /// Fetches the frames at `offset`, so that the replica encodes them while others are sent.
+    ahead: Option<Fetch>,
 }
+
+type Fetch = AbortOnDropHandle<Result<Bytes, RequestError>>;
 
 impl Control {
     /// Starts a snapshot. Until the call's timeout, it waits for a free slot, and follows the
@@ -96,6 +101,7 @@ impl Control {
             spool: Spool { group: gid.0, node: node.0 },
             frames: Bytes::new(),
             offset: 0,
+            ahead: None,
         };
 
         let request = peer::ExportRequest {
@@ -122,32 +128,45 @@ impl Download {
     async fn next_blob(&mut self) -> Result<Option<Bytes>, RequestError> {
         // No frame comes until all keys are sorted, which takes longer the larger the store is.
         while self.frames.is_empty() {
-            self.frames = self.fetch().await?;
+            let fetch = self.ahead.take().unwrap_or_else(|| self.start_fetch());
+            self.frames = fetch.await.map_err(|error| failed(&error.to_string()))??;
             self.offset += self.frames.len() as u64;
+            self.ahead = Some(self.start_fetch());
         }
         match self.frames.try_get_u32().map(|length| length as usize) {
             Ok(0) => Ok(None),
             Ok(length) if length <= self.frames.len() => Ok(Some(self.frames.split_to(length))),
-            _ => {
-                let why = "the spool has an incomplete frame".to_owned();
-                Err(RequestError::BackupFailed { why, retryable: false })
-            }
+            _ => Err(failed("the spool has an incomplete frame")),
         }
     }
 
-    async fn fetch(&self) -> Result<Bytes, RequestError> {
-        let mut first_failure = None;
-        loop {
-            match self.control.fetch_frames(self.id, self.spool, self.offset).await {
-                Err(RequestError::BackupFailed { retryable: true, .. })
-                    if first_failure.get_or_insert_with(Instant::now).elapsed() < FETCH_TIMEOUT =>
-                {
-                    sleep(RETRY_INTERVAL).await;
-                }
-                result => return result,
+    fn start_fetch(&self) -> Fetch {
+        let fetch = fetch(Arc::clone(&self.control), self.id, self.spool, self.offset);
+        AbortOnDropHandle::new(tokio::spawn(fetch))
+    }
+}
+
+async fn fetch(
+    control: Arc<Control>,
+    id: BackupId,
+    spool: Spool,
+    offset: u64,
+) -> Result<Bytes, RequestError> {
+    let mut first_failure = None;
+    loop {
+        match control.fetch_frames(id, spool, offset).await {
+            Err(RequestError::BackupFailed { retryable: true, .. })
+                if first_failure.get_or_insert_with(Instant::now).elapsed() < FETCH_TIMEOUT =>
+            {
+                sleep(RETRY_INTERVAL).await;
             }
+            result => return result,
         }
     }
+}
+
+fn failed(why: &str) -> RequestError {
+    RequestError::BackupFailed { why: why.to_owned(), retryable: false }
 }
 
 impl Drop for Download {

@@ -1,9 +1,12 @@
 //! Holds one group's share of a backup, its spool, until the client has read it.
 //!
-//! An open view keeps LMDB from reusing pages, so it is normally copied to a [`mod@file`] at once.
-//! If the disk has no space for that, the client reads from the view itself ([`direct`]). A spool
-//! is dropped when the client releases it or stops reading it, or when it is about to fill the
-//! disk. In that case the backup fails. A snapshot for [`etcd`] is a spool too.
+//! A client can read from the view itself ([`direct`]), but an open view keeps LMDB from reusing
+//! pages. If the disk has space, the view is therefore copied to a [`mod@file`]: a backup's at once,
+//! because its client reads one spool after another, and that of a snapshot for [`etcd`] once its
+//! client proves slow.
+//!
+//! A spool is dropped when the client releases it or stops reading it, or when it is about to fill
+//! the disk. In that case the backup fails.
 
 mod direct;
 pub(super) mod etcd;
@@ -12,8 +15,9 @@ mod file;
 mod frames;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -74,13 +78,10 @@ struct Held {
     hold: Option<AbortOnDropHandle<()>>,
 }
 
-enum SpoolSource {
-    File(FileSpool),
-    Direct(DirectSpool),
-}
-
 struct Spool {
-    source: SpoolSource,
+    direct: DirectSpool,
+    /// Has the frames that `direct` had not encoded when it gave up its view.
+    file: OnceLock<FileSpool>,
     read_at: Mutex<Instant>,
     is_read: AtomicBool,
     /// Only an etcd snapshot has this.
@@ -207,28 +208,26 @@ async fn start(
     etcd_slot: Option<Arc<etcd::Slot>>,
 ) -> Result<(), Status> {
     let node = &spools.node;
-    let store = group.store.clone();
-    let file_bytes = match etcd_slot {
-        Some(_) => spools.etcd_slots.file_bytes(),
-        None => node.space.usage().states.values().map(|state| state.used_bytes).sum(),
-    };
-    // With less than twice their size, files would take the space of history and snapshots.
-    let source = if node.space.fits(Work::Background, 2 * file_bytes) {
-        let path = node.options.data.join(format!("spool-{}-{}", key.0, key.1));
-        SpoolSource::File(FileSpool::start(path, store, encoder).await.map_err(unavailable)?)
-    } else {
-        SpoolSource::Direct(DirectSpool::new(node, store, encoder))
-    };
+    let spool = Arc::new(Spool {
+        direct: DirectSpool::new(node, group.store.clone(), encoder),
+        file: OnceLock::new(),
+        read_at: Mutex::new(Instant::now()),
+        is_read: AtomicBool::new(false),
+        etcd_slot,
+    });
+    if spool.etcd_slot.is_none() {
+        let file_bytes = node.space.usage().states.values().map(|state| state.used_bytes).sum();
+        spool.spill(node, key, file_bytes).await.map_err(unavailable)?;
+    }
 
-    let read_at = Mutex::new(Instant::now());
-    let spool = Arc::new(Spool { source, read_at, is_read: AtomicBool::new(false), etcd_slot });
     let weak = Arc::downgrade(&spool);
     spools.open.lock().insert(key, spool);
     tokio::spawn(expire(Arc::clone(spools), key, weak));
     Ok(())
 }
 
-/// Drops the spool once it has been read or is idle for too long, or when the disk runs low.
+/// Drops the spool once it has been read or is idle for too long, or when the disk runs low. Until
+/// then, it keeps a slow client of an etcd snapshot from holding the view.
 async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
     let why = loop {
         sleep(POLL_INTERVAL).await;
@@ -241,6 +240,13 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
             break Some("the client stopped reading it");
         } else if let Some(why) = spool.reason_to_cancel(&spools.node) {
             break Some(why);
+        }
+
+        if spool.etcd_slot.is_some() && spool.direct.has_slow_client() {
+            let spilled = spool.spill(&spools.node, key, spools.etcd_slots.file_bytes()).await;
+            if spilled.is_err() {
+                break Some("its file cannot be created");
+            }
         }
     };
 
@@ -272,9 +278,9 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
         }
     }
 
-    let chunk = match &spool.source {
-        SpoolSource::File(file) => file.read(offset).await,
-        SpoolSource::Direct(direct) => direct.read(offset).await,
+    let chunk = match spool.file.get() {
+        Some(file) if offset >= file.start => file.read(offset).await,
+        _ => spool.direct.read(offset).await,
     };
     let chunk = chunk.map_err(Status::not_found)?;
     spool.is_read.fetch_or(chunk.is_last, Ordering::Relaxed);
@@ -282,18 +288,30 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
 }
 
 impl Spool {
-    fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
-        match &self.source {
-            SpoolSource::File(_) => {
-                let is_low = !node.space.allows(Work::Background);
-                is_low.then_some("the disk is nearly full")
-            }
-            // Only the operator's backup may use up the reserve, which all writes need.
-            SpoolSource::Direct(direct) if self.etcd_slot.is_some() => {
-                direct.reason_to_cancel(node, Work::Write)
-            }
-            SpoolSource::Direct(direct) => direct.reason_to_cancel(node, Work::Delete),
+    /// Starts to copy the rest of the view to a file, if the disk has space for `file_bytes`.
+    async fn spill(&self, node: &Node, (id, gid): Key, file_bytes: u64) -> io::Result<()> {
+        // With less than twice their size, files would take the space of history and snapshots.
+        if !node.space.fits(Work::Background, 2 * file_bytes) {
+            return Ok(());
         }
+
+        let file = file::create(node.options.data.join(format!("spool-{id}-{gid}"))).await?;
+        if let Some((encoder, offset)) = self.direct.take_encoder().await? {
+            self.file
+                .get_or_init(|| FileSpool::new(file, offset, self.direct.store.clone(), encoder));
+        }
+        Ok(())
+    }
+
+    fn reason_to_cancel(&self, node: &Node) -> Option<&'static str> {
+        if self.file.get().is_some() {
+            let is_low = !node.space.allows(Work::Background);
+            return is_low.then_some("the disk is nearly full");
+        }
+
+        // Only the operator's backup may use up the reserve, which all writes need.
+        let work = if self.etcd_slot.is_some() { Work::Write } else { Work::Delete };
+        self.direct.reason_to_cancel(node, work)
     }
 }
 

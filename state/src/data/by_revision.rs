@@ -1,7 +1,8 @@
 //! Reads all rows of an ordered collection in the order of their revisions, as etcd stores them.
 //!
-//! It first lists the keys, and sorts them. etcd's format has no digests, so that pass also
-//! compares the rows and the leases with their own, before any row is returned.
+//! It first lists the revisions, and sorts the keys by them. That reads only the head of each row,
+//! and reads blobs in their own order. etcd's format has no digests, so the listing also compares
+//! the rows and the leases with their own, before any row is returned.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,32 +13,51 @@ use disk::fault::OrFault;
 use disk::{Fault, Prefetch};
 
 use super::sort::{NumberedKey, SortedKeys, Sorter};
+use crate::format::blob::{self, Pointer};
 use crate::format::counts::Counts;
 use crate::format::key::{self, Partition};
+use crate::format::row;
+use crate::overlay::Pair;
 use crate::read::view::View;
 use crate::rows::scan::PREFETCHED_ROWS;
 
-/// About how much of the collection one step of the listing reads.
-const LIST_BYTES: u64 = 16 << 20;
+/// How many rows one step of the listing reads.
+const LISTED_ROWS: usize = 1_024;
 
 const SORT: &str = "sort keys";
 
 /// The progress of reading one collection from one view.
 pub struct RowsByRevision {
     partition: Partition,
-    /// `None` once all keys are listed.
-    listing: Option<Listing>,
-    sorted: Option<SortedKeys>,
+    /// `None` after a fault.
+    stage: Option<Stage>,
+}
+
+enum Stage {
+    /// Lists the rows that are stored under their keys from `start`, and collects the others.
+    Keys {
+        listing: Listing,
+        start: Vec<u8>,
+        pointers: Sorter,
+    },
+    Blobs {
+        listing: Listing,
+        pointers: SortedKeys,
+    },
+    Rows(SortedRows),
+}
+
+/// The rows that were listed so far.
+struct Listing {
+    by_version: Sorter,
+    counted: Counts,
+}
+
+struct SortedRows {
+    keys: SortedKeys,
     prefetch: Prefetch,
     /// The next keys, whose rows the kernel is loading.
     prefetched: VecDeque<NumberedKey>,
-}
-
-struct Listing {
-    sorter: Sorter,
-    /// The first key that is not listed yet.
-    start: Vec<u8>,
-    counted: Counts,
 }
 
 /// The result of one step.
@@ -51,56 +71,99 @@ pub enum Step {
 }
 
 impl RowsByRevision {
-    /// Starts to read from `view`. Many keys need a file, which leaves `reserve_bytes` free.
+    /// Starts to read from `view`. Many keys need files, which leave `reserve_bytes` free.
     pub fn new(view: &View, shard: ShardId, collection: CollectionId, reserve_bytes: u64) -> Self {
-        let sorter = Sorter::new(view.path(), reserve_bytes);
+        let sorter = || Sorter::new(view.path(), reserve_bytes);
+        let listing = Listing { by_version: sorter(), counted: Counts::default() };
         Self {
             partition: Partition { shard, collection },
-            listing: Some(Listing { sorter, start: Vec::new(), counted: Counts::default() }),
-            sorted: None,
-            prefetch: Prefetch::default(),
-            prefetched: VecDeque::new(),
+            stage: Some(Stage::Keys { listing, start: Vec::new(), pointers: sorter() }),
         }
     }
 
     /// Continues with the same view. Blocks on the disk.
     pub fn step(&mut self, view: &View) -> Result<Step, Fault> {
-        if let Some(listing) = self.listing.take() {
-            return self.list(view, listing).map(|()| Step::Listed);
+        if let Some(Stage::Rows(rows)) = &mut self.stage {
+            return Ok(rows.next(view, self.partition)?.map_or(Step::End, Step::Row));
         }
 
-        let Some(next) = self.next_key(view).or_fault(SORT, view.path())? else {
-            return Ok(Step::End);
-        };
-        let row = view.reader(self.partition).get(RowKind::User, &next.key)?;
-        let row = row.filter(|row| row.version == next.number);
-        let row = row.ok_or_else(|| Fault::internal(SORT, view.path(), "the file is damaged"))?;
-        Ok(Step::Row(row.to_api(&next.key, &|| view.shard_now_ms(self.partition.shard))))
+        self.stage = Some(match self.stage.take() {
+            Some(Stage::Keys { listing, start, pointers }) => {
+                self.list_keys(view, listing, &start, pointers)?
+            }
+            Some(Stage::Blobs { listing, pointers }) => self.list_blobs(view, listing, pointers)?,
+            _ => return Err(Fault::internal(SORT, view.path(), "it has failed")),
+        });
+        Ok(Step::Listed)
     }
 
-    fn list(&mut self, view: &View, mut listing: Listing) -> Result<(), Fault> {
-        let reader = view.reader(self.partition);
-        let end_bytes = listing.counted.bytes + LIST_BYTES;
-        for found in reader.range(RowKind::User, &listing.start.clone(), None)? {
-            let (key, row) = found?;
-            if listing.counted.bytes >= end_bytes {
-                self.listing = Some(Listing { start: key.to_vec(), ..listing });
-                return Ok(());
+    fn list_keys(
+        &self,
+        view: &View,
+        mut listing: Listing,
+        start: &[u8],
+        mut pointers: Sorter,
+    ) -> Result<Stage, Fault> {
+        let mut pairs = view.reader(self.partition).stored(RowKind::User, start, None)?.pairs();
+        let mut rows = Vec::new();
+        for found in pairs.by_ref().take(LISTED_ROWS) {
+            let (row_key, stored) = found.or_fault("read rows", view.path())?;
+            match Pointer::parse(stored) {
+                Some(blob) => pointers.push(blob.number(), row_key).or_fault(SORT, view.path())?,
+                None => rows.push((row_key, stored)),
             }
-            listing.counted.add(key, &row);
-            listing.sorter.push(row.version, key).or_fault(SORT, view.path())?;
         }
+        listing.add(view, &rows)?;
+
+        Ok(match pairs.next().transpose().or_fault("read rows", view.path())? {
+            Some((row_key, _)) => {
+                Stage::Keys { listing, start: key::without_prefix(row_key).to_vec(), pointers }
+            }
+            None => {
+                Stage::Blobs { listing, pointers: pointers.finish().or_fault(SORT, view.path())? }
+            }
+        })
+    }
+
+    fn list_blobs(
+        &self,
+        view: &View,
+        mut listing: Listing,
+        mut pointers: SortedKeys,
+    ) -> Result<Stage, Fault> {
+        let keys = pointers.pop_many(LISTED_ROWS).or_fault(SORT, view.path())?;
+        if keys.is_empty() {
+            return self.sort(view, listing);
+        }
+
+        let blobs = Vec::from_iter(keys.iter().map(|key| Pointer::numbered(key.number)));
+        view.tables.leaves.load(view.txn.base(), "meta", blobs.iter().map(Pointer::key).collect());
+
+        let mut rows = Vec::new();
+        for (NumberedKey { key, .. }, blob) in keys.iter().zip(blobs) {
+            let stored = blob::read(view.tables.meta, &view.txn, blob);
+            rows.push((&key[..], stored.or_fault("read blob", view.path())?));
+        }
+        listing.add(view, &rows)?;
+        Ok(Stage::Blobs { listing, pointers })
+    }
+
+    /// Ends the listing.
+    fn sort(&self, view: &View, listing: Listing) -> Result<Stage, Fault> {
         self.expect_counts(view, RowKind::User, listing.counted)?;
 
         let mut leases = Counts::default();
-        for found in reader.range(RowKind::Lease, b"", None)? {
+        for found in view.reader(self.partition).range(RowKind::Lease, b"", None)? {
             let (key, row) = found?;
             leases.add(key, &row);
         }
         self.expect_counts(view, RowKind::Lease, leases)?;
 
-        self.sorted = Some(listing.sorter.finish().or_fault(SORT, view.path())?);
-        Ok(())
+        Ok(Stage::Rows(SortedRows {
+            keys: listing.by_version.finish().or_fault(SORT, view.path())?,
+            prefetch: Prefetch::default(),
+            prefetched: VecDeque::new(),
+        }))
     }
 
     /// A row's checksum shows that it was once valid. If the disk has lost a later write, only the
@@ -110,27 +173,52 @@ impl RowsByRevision {
         if view.shard_counts(shard, collection.with_kind(kind))? == counted {
             return Ok(());
         }
-        let what = format!("the rows of collection {collection} do not match their digest");
+        let what = format!("the rows of collection {collection} do not match their digests");
         Err(Fault::corrupt("export rows", view.path(), what))
     }
+}
 
-    fn next_key(&mut self, view: &View) -> io::Result<Option<NumberedKey>> {
-        if let Some(next) = self.prefetched.pop_front() {
-            return Ok(Some(next));
+impl Listing {
+    /// Adds encoded rows without verifying them. That happens when they are returned.
+    fn add(&mut self, view: &View, rows: &[Pair<'_>]) -> Result<(), Fault> {
+        Prefetch::load_heads(rows.iter().map(|(_, stored)| *stored));
+
+        for (row_key, stored) in rows {
+            let parsed = row::Row::parse(stored);
+            let parsed = parsed.map_err(|what| row::broken(row_key, what, view.path()))?;
+            let key = key::without_prefix(row_key);
+            self.counted.add(key, &parsed);
+            self.by_version.push(parsed.version, key).or_fault(SORT, view.path())?;
         }
-        let Some(sorted) = &mut self.sorted else { return Err(io::Error::other("it has failed")) };
-        let next = sorted.pop()?;
+        Ok(())
+    }
+}
 
-        if self.prefetch.is_due() {
-            let batch = std::iter::from_fn(|| sorted.pop().transpose()).take(PREFETCHED_ROWS);
-            self.prefetched = batch.collect::<io::Result<_>>()?;
+impl SortedRows {
+    fn next(&mut self, view: &View, partition: Partition) -> Result<Option<Row>, Fault> {
+        let Some(next) = self.next_key(view, partition).or_fault(SORT, view.path())? else {
+            return Ok(None);
+        };
+        let row = view.reader(partition).get(RowKind::User, &next.key)?;
+        let row = row.filter(|row| row.version == next.number);
+        let row = row.ok_or_else(|| Fault::internal(SORT, view.path(), "the file is damaged"))?;
+        Ok(Some(row.to_api(&next.key, &|| view.shard_now_ms(partition.shard))))
+    }
 
-            let Partition { shard, collection } = self.partition;
+    fn next_key(&mut self, view: &View, partition: Partition) -> io::Result<Option<NumberedKey>> {
+        if self.prefetched.is_empty() && self.prefetch.is_due() {
+            self.prefetched = self.keys.pop_many(PREFETCHED_ROWS)?.into();
+
+            let Partition { shard, collection } = partition;
             let row_keys =
                 self.prefetched.iter().map(|next| key::row(shard, collection, &next.key));
             let row_keys = Vec::from_iter(row_keys);
             view.rows.prefetch(&view.txn, row_keys.iter().map(Vec::as_slice).collect());
         }
-        Ok(next)
+
+        match self.prefetched.pop_front() {
+            Some(next) => Ok(Some(next)),
+            None => self.keys.pop(),
+        }
     }
 }

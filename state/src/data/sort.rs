@@ -120,6 +120,11 @@ impl SortedKeys {
         self.advance(run).map(|()| Some(key))
     }
 
+    /// Returns the next keys, of which there are fewer only at the end.
+    pub(super) fn pop_many(&mut self, keys: usize) -> io::Result<Vec<NumberedKey>> {
+        std::iter::from_fn(|| self.pop().transpose()).take(keys).collect()
+    }
+
     fn advance(&mut self, run: usize) -> io::Result<()> {
         if let Some(key) = self.runs.get_mut(run).and_then(Iterator::next) {
             self.heads.push(Reverse((key?, run)));

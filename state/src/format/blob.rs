@@ -51,12 +51,15 @@ impl Pointer {
 
     /// Returns the pointer for a new blob with this row, given that of the last blob.
     pub(crate) fn after(last: Option<Self>, collection: CollectionId, user_key: &[u8]) -> Self {
-        let number = match last.map(Self::number) {
+        Self::numbered(match last.map(Self::number) {
             None => tag(collection, user_key),
             Some(last @ ..TAGGED_MAX) => (last | TAG_MASK) + 1 + tag(collection, user_key),
             Some(last) => last + 1,
-        };
+        })
+    }
 
+    /// Returns the pointer with this [number](Self::number).
+    pub(crate) fn numbered(number: u64) -> Self {
         let mut key = [KIND_BLOB; POINTER_BYTES];
         key[1..].copy_from_slice(&number.to_be_bytes());
         Self(key)
@@ -112,7 +115,15 @@ pub(crate) fn resolve<'t>(
     txn: &'t RoTxn<'_>,
     stored: &'t [u8],
 ) -> heed::Result<&'t [u8]> {
-    let Some(pointer) = Pointer::parse(stored) else { return Ok(stored) };
+    Pointer::parse(stored).map_or(Ok(stored), |pointer| read(meta, txn, pointer))
+}
+
+/// Returns the encoded row of a blob in the table `meta`.
+pub(crate) fn read<'t>(
+    meta: Table,
+    txn: &'t RoTxn<'_>,
+    pointer: Pointer,
+) -> heed::Result<&'t [u8]> {
     Ok(meta.get(txn, pointer.key())?.ok_or(MdbError::Corrupted)?)
 }
 
@@ -139,14 +150,10 @@ mod tests {
 
     const ID: CollectionId = CollectionId(7);
 
-    fn numbered(number: u64) -> Option<Pointer> {
-        Pointer::parse(&[&[KIND_BLOB][..], &number.to_be_bytes()].concat())
-    }
-
     #[test]
     fn a_new_pointer_follows_any_last_one_and_proves_only_its_own_key() {
         for last in [0, 1, TAG_MASK, TAG_MASK + 1, 123_456_789, TAGGED_MAX - 1] {
-            let next = Pointer::after(numbered(last), ID, b"key");
+            let next = Pointer::after(Some(Pointer::numbered(last)), ID, b"key");
             assert!(next.number() > last && next.is_for(ID, b"key"), "{last}");
             assert!(!next.is_for(ID, b"kex") && !next.is_for(CollectionId(6), b"key"));
         }
@@ -154,6 +161,7 @@ mod tests {
 
     #[test]
     fn numbers_do_not_run_out() {
-        assert_eq!(Pointer::after(numbered(TAGGED_MAX), ID, b"key").number(), TAGGED_MAX + 1);
+        let last = Pointer::numbered(TAGGED_MAX);
+        assert_eq!(Pointer::after(Some(last), ID, b"key").number(), TAGGED_MAX + 1);
     }
 }

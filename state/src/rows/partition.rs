@@ -131,7 +131,13 @@ impl<'t> PartitionReader<'t> {
         Ok((u64::from_be_bytes(*number), rest))
     }
 
-    fn stored(self, kind: RowKind, start: &[u8], end: Option<&[u8]>) -> Result<Rows<'t>, Fault> {
+    /// The encoded rows of this kind from `start` up to `end`, which are not verified.
+    pub(crate) fn stored(
+        self,
+        kind: RowKind,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> Result<Rows<'t>, Fault> {
         let prefix = key::prefix(self.partition.shard, self.id(kind));
         let first = [&prefix, start].concat();
         let past = match end {

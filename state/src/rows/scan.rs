@@ -58,9 +58,14 @@ impl<'t> Rows<'t> {
 
     /// Iterates over the keys alone, which reads rows only at the ends of the range.
     pub(crate) fn keys(mut self) -> impl Iterator<Item = heed::Result<&'t [u8]>> {
-        debug_assert!(self.prefetched.is_empty(), "the scan has not started");
         self.pairs.skip_values();
-        std::iter::from_fn(move || Some(self.advance()?.map(|(row_key, _)| row_key)))
+        self.pairs().map(|found| found.map(|(row_key, _)| row_key))
+    }
+
+    /// Iterates over what is stored under the keys, and does not look up blobs.
+    pub(crate) fn pairs(mut self) -> impl Iterator<Item = heed::Result<Pair<'t>>> {
+        debug_assert!(self.prefetched.is_empty(), "the scan has not started");
+        std::iter::from_fn(move || self.advance())
     }
 
     /// Iterates over the rows, with the pointers of those that are blobs.
@@ -110,7 +115,7 @@ pub(crate) fn prefetch<'t>(
     tables.leaves.load(txn.base(), "meta", pointers.collect());
 
     let rows: VecDeque<_> = pairs.into_iter().map(|pair| resolve(tables, txn, pair?)).collect();
-    rows.iter().flatten().for_each(|row| Prefetch::load(row.stored));
+    Prefetch::load(rows.iter().flatten().map(|row| row.stored));
     rows
 }
 

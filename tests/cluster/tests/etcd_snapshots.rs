@@ -9,6 +9,7 @@ use api::wire::etcd::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, KeyValue, LeaseRevokeRequest,
     RangeRequest, SnapshotRequest, SnapshotResponse,
 };
+use futures::TryStreamExt;
 use serde_json::Value;
 use tests::deadline::until;
 use tests::etcd::{self, Etcd};
@@ -188,7 +189,7 @@ async fn stalled_snapshots_are_limited_and_end_with_their_clients() {
     store.fill().await;
     let start = async |name| Store::of_rdb(&cluster).snapshot(name).await;
     let stalled = [start("etcd").await, start("etcd").await];
-    assert_eq!(spools(&cluster), 2);
+    wait_for_spool_files(&cluster, 2).await;
     until("a third snapshot is rejected as busy", WAIT_MAX, async || {
         let mut request = Request::new(SnapshotRequest {});
         request.set_timeout(Duration::from_millis(400));
@@ -200,11 +201,32 @@ async fn stalled_snapshots_are_limited_and_end_with_their_clients() {
     cluster.shell("rdbctl backup - >/dev/null").ok();
     drop(stalled);
     start("etcd").await;
-    until("the spools are released", WAIT_MAX, async || match spools(&cluster) {
-        0 => Ok(()),
-        open => Err(format!("{open} are open")),
+    wait_for_spool_files(&cluster, 0).await;
+}
+
+async fn wait_for_spool_files(cluster: &Cluster, expected: usize) {
+    until("the spool files", WAIT_MAX, async || {
+        let open = spools(cluster);
+        (open == expected).then_some(()).ok_or(format!("{open} are open, not {expected}"))
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_pauses_gets_the_rest_of_the_same_snapshot_from_a_file() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let store = Store::of_rdb(&cluster);
+    store.fill().await;
+    let read = async |messages: Streaming<SnapshotResponse>| {
+        messages.map_ok(|message| message.blob.to_vec()).try_concat().await.unwrap()
+    };
+
+    let paused = Store::of_rdb(&cluster).snapshot("etcd").await;
+    wait_for_spool_files(&cluster, 1).await;
+    let expected = read(store.snapshot("etcd").await).await;
+    store.delete("large/", "large0").await;
+
+    assert!(read(paused).await == expected);
 }
 
 /// With little space there is no spool file, so most rows are read after they have been deleted.

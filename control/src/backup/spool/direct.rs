@@ -1,9 +1,12 @@
-//! A spool without a file, for a disk that has no space for one. Each read encodes the next frames
-//! from the view, which therefore stays open for as long as the client takes.
+//! A spool without a file. Each read encodes the next frames from the view, which therefore stays
+//! open for as long as the client takes.
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use node::Node;
 use space::Work;
@@ -11,27 +14,39 @@ use state::Store;
 
 use super::frames::{Chunk, Encoder};
 
+/// A client is slow if it keeps the view open this many times as long as the encoding takes, and
+/// for [`SLOW_GRACE`] more.
+const SLOW_FACTOR: u32 = 4;
+const SLOW_GRACE: Duration = Duration::from_secs(1);
+
 pub(super) struct DirectSpool {
-    store: Store,
+    pub(super) store: Store,
     /// The file that the view reads.
     data_file: Option<u64>,
     /// The size of the state's file when the view was opened.
     initial_file_bytes: u64,
-    /// Locked only on the blocking pool, for the duration of a read.
+    /// Locked for the duration of a read, so only the blocking pool may wait for it.
     cursor: Arc<Mutex<Cursor>>,
 }
 
 struct Cursor {
-    /// `None` after the last frame or an error, which closes the view.
+    /// `None` after the last frame or an error, which closes the view, and once a file has it.
     encoder: Option<Box<dyn Encoder>>,
     /// The last result and its offset. The client repeats its read if the response was lost.
     last: Result<Chunk, String>,
     offset: u64,
+    /// When the client counts as slow, unless more is encoded by then.
+    slow_at: Instant,
 }
 
 impl DirectSpool {
     pub(super) fn new(node: &Node, store: Store, encoder: Box<dyn Encoder>) -> Self {
-        let cursor = Cursor { encoder: Some(encoder), last: Ok(Chunk::default()), offset: 0 };
+        let cursor = Cursor {
+            encoder: Some(encoder),
+            last: Ok(Chunk::default()),
+            offset: 0,
+            slow_at: Instant::now() + SLOW_GRACE,
+        };
         let initial_file_bytes = file_bytes(node, &store);
         Self {
             data_file: store.data_file(),
@@ -47,6 +62,23 @@ impl DirectSpool {
         let store = self.store.clone();
         let read = disk::blocking::run(move || cursor.lock().read(&store, offset)).await;
         read.map_err(|panic| panic.to_string())?
+    }
+
+    /// Whether the view is still open, and a file would let it close much sooner.
+    pub(super) fn has_slow_client(&self) -> bool {
+        let cursor = self.cursor.try_lock();
+        cursor.is_some_and(|cursor| cursor.encoder.is_some() && Instant::now() > cursor.slow_at)
+    }
+
+    /// Gives up the view, and returns the offset of its next frame. The last read can be repeated.
+    pub(super) async fn take_encoder(&self) -> io::Result<Option<(Box<dyn Encoder>, u64)>> {
+        let cursor = Arc::clone(&self.cursor);
+        let taken = disk::blocking::run(move || {
+            let mut cursor = cursor.lock();
+            let end = cursor.offset + cursor.last.as_ref().ok()?.frames.len() as u64;
+            Some((cursor.encoder.take()?, end))
+        });
+        Ok(taken.await?)
     }
 
     /// Returns why the view must be closed, if it must. Its pages cannot be reused, so the state's
@@ -74,7 +106,9 @@ impl Cursor {
         let end = self.offset + last.frames.len() as u64;
         match &mut self.encoder {
             Some(encoder) if offset == end => {
+                let started = Instant::now();
                 self.last = encoder.next_chunk(store);
+                self.slow_at += SLOW_FACTOR * started.elapsed();
                 self.offset = end;
                 self.encoder.take_if(|_| self.last.as_ref().map_or(true, |chunk| chunk.is_last));
                 self.last.clone()

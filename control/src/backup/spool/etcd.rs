@@ -154,7 +154,7 @@ impl SnapshotEncoder {
 
 impl Encoder for SnapshotEncoder {
     fn encode(&mut self) -> Fallible<Chunk> {
-        let mut frames = Vec::new();
+        let mut frames = Vec::with_capacity(READ_BYTES + READ_BYTES / 8);
         while frames.len() < READ_BYTES {
             if let Some(blob) = self.writer.next_blob() {
                 frames.put_u32(u32::try_from(blob.len()).expect("a blob is small"));

@@ -1,9 +1,9 @@
 //! A spool in an unlinked file, to which the view is copied at the speed of the disk.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,31 +20,29 @@ use super::frames::{Chunk, Encoder, READ_BYTES};
 /// How long a read waits for frames that are not written yet.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The length of the complete frames in the file, or the error that stopped the copy.
+/// The end of the complete frames in the file, or the error that stopped the copy.
 type Written = Result<u64, String>;
 
 /// Dropping the spool stops its copy and frees its file.
 pub(super) struct FileSpool {
+    /// The offset of its first frame. The file has a hole before it.
+    pub(super) start: u64,
     file: Arc<File>,
     written: watch::Receiver<Written>,
 }
 
 impl FileSpool {
-    /// Creates the file, and starts to copy a view of `store` into it.
-    pub(super) async fn start(
-        path: PathBuf,
-        store: Store,
-        encoder: Box<dyn Encoder>,
-    ) -> io::Result<Self> {
-        let file = Arc::new(disk::blocking::run(move || create_unlinked(&path)).await??);
-        let (progress, written) = watch::channel(Ok(0));
+    /// Starts to copy a view of `store` into `file`, from the offset `start`.
+    pub(super) fn new(file: File, start: u64, store: Store, encoder: Box<dyn Encoder>) -> Self {
+        let file = Arc::new(file);
+        let (progress, written) = watch::channel(Ok(start));
         let weak = Arc::downgrade(&file);
         tokio::spawn(disk::blocking::run(move || {
-            if let Err(why) = copy(encoder, &store, &weak, &progress) {
+            if let Err(why) = copy(encoder, &store, &weak, start, &progress) {
                 progress.send_modify(|written| *written = Err(why));
             }
         }));
-        Ok(Self { file, written })
+        Self { start, file, written }
     }
 
     /// Reads the frames from `offset`. There are none if they are not written yet.
@@ -60,24 +58,28 @@ impl FileSpool {
 }
 
 /// Creates a file and removes its name, so that its space is freed even after a crash.
-fn create_unlinked(path: &Path) -> io::Result<File> {
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-    fs::remove_file(path).map(|()| file)
+pub(super) async fn create(path: PathBuf) -> io::Result<File> {
+    let created = disk::blocking::run(move || {
+        let file =
+            File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        fs::remove_file(path).map(|()| file)
+    });
+    created.await?
 }
 
 fn copy(
     mut encoder: Box<dyn Encoder>,
     store: &Store,
     file: &Weak<File>,
+    mut end: u64,
     progress: &watch::Sender<Written>,
 ) -> Result<(), String> {
-    let mut end = 0;
     let mut pacer = SyncPacer::default();
     loop {
         let chunk = encoder.next_chunk(store)?;
         let file = file.upgrade().filter(|_| store.data_file().is_some());
-        let mut file = file.ok_or("the replica was closed")?;
-        file.write_all(&chunk.frames).map_err(|error| error.to_string())?;
+        let file = file.ok_or("the replica was closed")?;
+        file.write_all_at(&chunk.frames, end).map_err(|error| error.to_string())?;
         end += chunk.frames.len() as u64;
         progress.send_modify(|written| *written = Ok(end));
         if chunk.is_last {

@@ -25,7 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(90);
 const NAME: &str = "etcd";
 const OLD: &str = "the first balance";
 const NEW: &str = "the later balance";
-const MISMATCH: &str = "do not match their digest";
+const MISMATCH: &str = "do not match their digests";
 
 /// A stored row of an ordered collection has a version, a flag, an expiry, a checksum and a lineage
 /// before its value.
