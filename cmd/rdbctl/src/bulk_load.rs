@@ -65,7 +65,7 @@ impl<'t> BulkLoad<'t> {
 
     pub(crate) async fn add_rows(&self, mut rows: &[Row]) -> Result<(), CommandError> {
         let steps = std::iter::from_fn(|| {
-            let step = rows.split_off(..step_length(rows))?;
+            let step = rows.split_off(..step_length(rows)?)?;
             Some(self.client.load_rows(self.name, step))
         });
         let sent = stream::iter(steps).buffer_unordered(STEPS_IN_FLIGHT).try_collect::<()>();
@@ -141,12 +141,12 @@ impl<'t> BulkLoad<'t> {
     }
 }
 
-/// Returns how many of the rows go into the next step.
-fn step_length(rows: &[Row]) -> usize {
+/// Returns how many of the rows go into the next step, or `None` if there are none.
+fn step_length(rows: &[Row]) -> Option<usize> {
     let mut bytes = 0;
     let fitting = rows.iter().take(ITEMS_MAX).take_while(|row| {
         bytes += row.key.len() + row.value.len();
         bytes <= STEP_BYTES
     });
-    fitting.count().max(1)
+    (!rows.is_empty()).then(|| fitting.count().max(1))
 }
