@@ -65,11 +65,6 @@ impl View {
         Ok(Ok(row.map(|row| row.to_api(key, &|| self.shard_now_ms(shard)))))
     }
 
-    /// Whether the group serves the shard.
-    pub fn serves(&self, shard: ShardId) -> Result<bool, Fault> {
-        Ok(Shard::read(&self.tables, &self.txn, shard)?.is_some_and(|record| record.is_served()))
-    }
-
     /// The index of the last applied entry; 0 before the first.
     pub fn applied_index(&self) -> Result<u64, Fault> {
         let position = system::read_position(&self.tables, &self.txn)?;

@@ -211,7 +211,7 @@ impl Run {
     fn view(&self, part: usize) -> Option<View> {
         let shard = self.models[part].shard;
         Some(self.cluster.view(self.cluster.owner(shard)))
-            .filter(|it| it.serves(ShardId(shard)).unwrap())
+            .filter(|it| it.summary().served().contains(ShardId(shard)))
     }
 
     fn query(&self, part: usize, read: Read) -> Result<ReadOutput, QueryError> {
