@@ -1,9 +1,9 @@
 //! Holds one group's share of a backup, its spool, until the client has read it.
 //!
 //! A client can read from the view itself ([`direct`]), but an open view keeps LMDB from reusing
-//! pages. If the disk has space, the view is therefore copied to a [`mod@file`]: a backup's at once,
-//! because its client reads one spool after another, and that of a snapshot for [`etcd`] once its
-//! client proves slow.
+//! pages. If the disk has space, the view is therefore copied to a [`mod@file`]: a backup's at
+//! once, because its client reads one spool after another, and that of a snapshot for [`etcd`] once
+//! its client proves slow.
 //!
 //! A spool is dropped when the client releases it or stops reading it, or when it is about to fill
 //! the disk. In that case the backup fails.
@@ -244,8 +244,8 @@ async fn expire(spools: Arc<Spools>, key: Key, spool: Weak<Spool>) {
 
         if spool.etcd_slot.is_some() && spool.direct.has_slow_client() {
             let spilled = spool.spill(&spools.node, key, spools.etcd_slots.file_bytes()).await;
-            if spilled.is_err() {
-                break Some("its file cannot be created");
+            if let Err(error) = spilled {
+                tracing::debug!(%error, "a snapshot continues without a spool file");
             }
         }
     };
@@ -266,8 +266,8 @@ pub(super) async fn read(spools: &Spools, request: &peer::FetchRequest) -> Resul
     let spool = spools.open.lock().get(&key).cloned().ok_or_else(|| {
         Status::not_found(format!(
             "the spool is gone: the backup was released, or was not read for {BACKUP_IDLE_MAX:?} \
-             ({ABANDONED_AFTER:?} if another backup was waiting), or the node restarted or ran \
-             low on disk space"
+             ({ABANDONED_AFTER:?} if another backup was waiting), or the node restarted, ran \
+             low on disk space or gave up its replica; try again"
         ))
     })?;
 

@@ -115,9 +115,7 @@ impl Cursor {
             }
             _ if offset >= end => Ok(Chunk::default()),
             _ if offset == self.offset => Ok(last),
-            _ => {
-                Err("the node is low on disk space, so it can repeat only the last read".to_owned())
-            }
+            _ => Err("the spool has no file, so it can repeat only the last read".to_owned()),
         }
     }
 }

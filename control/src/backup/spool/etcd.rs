@@ -2,9 +2,11 @@
 
 use std::error::Error;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::BufMut;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::Status;
 
 use ::backup::etcd::SnapshotWriter;
@@ -25,6 +27,9 @@ use super::Spools;
 use super::frames::{Chunk, Encoder, Fallible, READ_BYTES};
 use crate::backup::cut::Timeouts;
 use crate::backup::unavailable;
+
+/// How long one read lists keys. Each read may cost a round trip between nodes.
+const LISTING_TIME: Duration = Duration::from_millis(100);
 
 /// The snapshots that this node spools. They do not count as backups, so that the clients of a
 /// store cannot hold up the operator.
@@ -154,6 +159,7 @@ impl SnapshotEncoder {
 
 impl Encoder for SnapshotEncoder {
     fn encode(&mut self) -> Fallible<Chunk> {
+        let started = Instant::now();
         let mut frames = Vec::with_capacity(READ_BYTES + READ_BYTES / 8);
         while frames.len() < READ_BYTES {
             if let Some(blob) = self.writer.next_blob() {
@@ -167,7 +173,7 @@ impl Encoder for SnapshotEncoder {
             }
 
             // Listing adds no frames, but the spool must be able to stop it.
-            if !self.step()? {
+            if !self.step()? && started.elapsed() >= LISTING_TIME {
                 break;
             }
         }
