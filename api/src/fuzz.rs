@@ -41,7 +41,9 @@ fn commands() -> Vec<Bytes> {
     ];
     let operations = operations.into_iter().chain(auth::operations());
     operations
-        .map(|operation| Command { header: Header::sample(), action: operation.into() }.encode())
+        .map(|operation| {
+            Command { header: Header::sample(), action: operation.into(), author: None }.encode()
+        })
         .collect()
 }
 

@@ -37,10 +37,11 @@ pub use admin::{
     activity, advice, backup, cluster, health, metrics, schedule, snapshot, stall, status,
 };
 pub use log::{
-    action, codec, command, encode, load, meta, moves, outcome, payload, replay, reshard, topology,
-    txn,
+    action, author, codec, command, encode, load, meta, moves, outcome, payload, replay, reshard,
+    topology, txn,
 };
 
+pub use author::Author;
 pub use command::{Command, Condition, Header, Operation, RequestClass};
 pub use id::{
     ClusterId, CollectionId, ConfigVersion, Epoch, Fingerprint, GroupId, Incarnation, MoveId,

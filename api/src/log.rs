@@ -9,6 +9,7 @@
 //!   is an error, and is never skipped.
 
 pub mod action;
+pub mod author;
 pub mod codec;
 pub mod command;
 pub mod encode;

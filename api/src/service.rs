@@ -65,7 +65,7 @@ pub struct Call {
     pub request_id: Option<OutsideId>,
     /// How long the client waits for a response.
     pub timeout: Duration,
-    /// The caller that the audit log records if the call changes the meta group's state.
+    /// The caller, whom the history and the audit log name. It is `None` while auth is disabled.
     pub actor: Option<Arc<Actor>>,
     /// Whose share of the node the call uses.
     pub tenant: Tenant,

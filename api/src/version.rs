@@ -31,6 +31,9 @@ pub const CHAINED_CHANGES: u32 = 7;
 /// From this version on, a leader takes forwarded batches on streams.
 pub const FORWARD_STREAMS: u32 = 7;
 
+/// From this version on, commands and the history name their authors.
+pub const AUTHORS: u32 = 7;
+
 /// The highest version of this release. Use [`latest`], which tests can raise.
 pub const LATEST: u32 = 7;
 

@@ -6,7 +6,7 @@ use crate::codec::{Malformed, Reader};
 use crate::encode::Encode;
 use crate::limits::SHARDS;
 use crate::row::Row;
-use crate::{ShardId, ShardSet, encode_enum, encode_struct};
+use crate::{Author, ShardId, ShardSet, encode_enum, encode_struct};
 
 /// One change of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,9 +21,11 @@ pub struct Event {
     pub previous: Option<Row>,
     /// The shard time of the change.
     pub time_ms: u64,
+    /// Who made the change. An expiry has no author, nor has a write while auth is disabled.
+    pub author: Option<Author>,
 }
 
-/// The time is not encoded here. It travels beside the events, in `LookupResponse`.
+/// The time and the author travel beside the encoded events, in `LookupResponse`.
 impl Encode for Event {
     fn put(&self, to: &mut BytesMut) {
         self.shard.put(to);
@@ -39,6 +41,7 @@ impl Encode for Event {
             row: Encode::take(reader)?,
             previous: Encode::take(reader)?,
             time_ms: 0,
+            author: None,
         })
     }
 }
@@ -46,7 +49,9 @@ impl Encode for Event {
 impl Event {
     /// Roughly the memory that the event takes.
     pub fn bytes(&self) -> usize {
-        size_of::<Self>() + self.row.bytes() + self.previous.as_ref().map_or(0, Row::bytes)
+        let previous_bytes = self.previous.as_ref().map_or(0, Row::bytes);
+        let author_bytes = self.author.as_ref().map_or(0, |author| author.as_str().len());
+        size_of::<Self>() + self.row.bytes() + previous_bytes + author_bytes
     }
 }
 

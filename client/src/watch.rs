@@ -39,6 +39,7 @@ pub struct Options {
     cursor: Option<String>,
     previous: bool,
     times: bool,
+    authors: bool,
 }
 
 /// Changes that arrived together. A revision is never split over two batches.
@@ -68,6 +69,9 @@ pub struct Event {
     pub cause: Option<Cause>,
     /// The row before the change, if it existed and [`Options::previous`] was set.
     pub previous: Option<Entry>,
+    /// The principal that made the change, such as `token:web`, if [`Options::authors`] was set.
+    /// An expiry has none, and `anonymous` sees none.
+    pub author: Option<String>,
     time_ms: Option<u64>,
 }
 
@@ -132,6 +136,12 @@ impl Options {
         Self { times: true, ..self }
     }
 
+    /// Includes the author in each event that has one.
+    #[must_use]
+    pub fn authors(self) -> Self {
+        Self { authors: true, ..self }
+    }
+
     /// Includes the previous row in each event.
     #[must_use]
     pub fn previous(self) -> Self {
@@ -173,6 +183,7 @@ impl Client {
     pub async fn watch(&self, collection: &str, options: Options) -> Result<Watch, Error> {
         let mut query = options.keys.bounds().to_vec();
         query.extend(options.times.then(|| ("times", Bytes::from("true"))));
+        query.extend(options.authors.then(|| ("authors", Bytes::from("true"))));
         query.extend(options.previous.then(|| ("previous", Bytes::from("true"))));
         let mut feed = Feed::new(self, &["watch", collection], &query)?;
         feed.cursor = options.cursor;

@@ -69,7 +69,8 @@ fn the_entries_of_cluster_version_three_never_change() {
         "03000000036b657905000000010000000000000000",
     ];
     for (operation, encoded) in operations().into_iter().zip(encodings) {
-        let command = Command { header: Header::sample(), action: operation.into() }.encode();
+        let command =
+            Command { header: Header::sample(), action: operation.into(), author: None }.encode();
         assert_eq!(hex::encode(&command[Header::ENCODED_BYTES..]), encoded);
     }
     let counted =

@@ -158,7 +158,7 @@ fn actions() -> [(Action, &'static str); 24] {
 }
 
 fn command(action: Action) -> Bytes {
-    Command { header: Header::sample(), action }.encode()
+    Command { header: Header::sample(), action, author: None }.encode()
 }
 
 pub(super) fn catalog_changes() -> [MetaOperation; 4] {
@@ -305,8 +305,14 @@ fn fuzz_replies() {
         || Row { key: key.clone(), value: value.clone(), version: 3, ttl_ms: Some(6), lineage };
     let (owner, keys) = ("o".into(), vec![key.clone()]);
     let lease = Lease { id: lease(), ttl_ms: 7, remaining_ms: 5, owner, rows: 1, keys, renewal: 0 };
-    let event =
-        |kind| Event { shard: ShardId(3), kind, row: row(), previous: Some(row()), time_ms: 0 };
+    let event = |kind| Event {
+        shard: ShardId(3),
+        kind,
+        row: row(),
+        previous: Some(row()),
+        time_ms: 0,
+        author: None,
+    };
     let results = vec![
         OpResult::Read { rows: vec![row()], more: true },
         OpResult::Written { value: Some(value.clone()), previous: Some(row()) },

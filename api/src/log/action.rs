@@ -174,6 +174,16 @@ impl Action {
         !matches!(self, Self::Lease(LeaseOp::Renew(_)) | Self::Maintain(_))
     }
 
+    /// Whether the action may change rows for a client, whom the history then names.
+    pub fn has_author(&self) -> bool {
+        matches!(
+            self,
+            Self::Write { .. }
+                | Self::Txn(_)
+                | Self::Lease(LeaseOp::Revoke(_) | LeaseOp::RevokeWithin { .. })
+        )
+    }
+
     /// Whether only an ordered collection can run the action.
     pub fn needs_ordered(&self) -> bool {
         match self {

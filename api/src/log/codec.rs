@@ -115,6 +115,10 @@ impl Reader {
     /// Reads a length-prefixed byte string, without copying it.
     pub fn bytes(&mut self, field: &'static str) -> Result<Bytes, Malformed> {
         let length = self.u32(field)? as usize;
+        self.split(field, length)
+    }
+
+    fn split(&mut self, field: &'static str, length: usize) -> Result<Bytes, Malformed> {
         if length > self.rest.len() {
             return Err(Malformed::Short { field });
         }
@@ -123,7 +127,17 @@ impl Reader {
 
     /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self, field: &'static str) -> Result<String, Malformed> {
-        let bytes = self.bytes(field)?;
+        let length = self.u32(field)? as usize;
+        self.text_of_length(field, length)
+    }
+
+    /// Reads a UTF-8 string whose length is known.
+    pub fn text_of_length(
+        &mut self,
+        field: &'static str,
+        length: usize,
+    ) -> Result<String, Malformed> {
+        let bytes = self.split(field, length)?;
         String::from_utf8(bytes.into()).map_err(|_| Malformed::NotText { field })
     }
 

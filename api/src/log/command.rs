@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::action::{Action, EXTENDED};
+use crate::author::Author;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::encode::Encode;
 use crate::id::{CollectionId, Fingerprint, RequestId, ShardId};
@@ -53,6 +54,8 @@ pub struct Command {
     pub header: Header,
     /// The change to make.
     pub action: Action,
+    /// Who asked for it, if the history should say so. Requires cluster version 7.
+    pub author: Option<Author>,
 }
 
 /// What a command does to its row.
@@ -168,9 +171,11 @@ impl Header {
 impl Command {
     /// Encodes the command for the log.
     pub fn encode(&self) -> Bytes {
-        let mut buf = BytesMut::with_capacity(Header::ENCODED_BYTES + self.action.size_hint());
+        let bytes = Header::ENCODED_BYTES + self.action.size_hint() + self.author_bytes();
+        let mut buf = BytesMut::with_capacity(bytes);
         self.header.encode(&mut buf);
         self.action.encode(&mut buf);
+        self.author.iter().for_each(|author| author.put(&mut buf));
         buf.freeze()
     }
 
@@ -179,8 +184,14 @@ impl Command {
         let mut reader = Reader::new(encoded);
         let header = Header::decode(&mut reader)?;
         let action = Action::decode(&mut reader)?;
+        let author = (!reader.is_empty()).then(|| Author::take(&mut reader)).transpose()?;
         reader.end()?;
-        Ok(Self { header, action })
+        Ok(Self { header, action, author })
+    }
+
+    /// Returns the size of the author's encoding, which each change of the command repeats.
+    pub fn author_bytes(&self) -> usize {
+        self.author.as_ref().map_or(0, |author| 1 + author.as_str().len())
     }
 
     /// Evaluates [`Action::grows_state`] for an encoded command without decoding it. Returns
@@ -413,7 +424,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_command_decodes_to_itself_and_no_prefix_of_it_decodes(operation in operation()) {
-            let command = Command { header: Header::sample(), action: operation.into() };
+            let action = operation.into();
+            let command = Command { header: Header::sample(), action, author: None };
             let encoded = command.encode();
             prop_assert_eq!(Command::grows_state(&encoded), command.action.grows_state());
             prop_assert_eq!(Command::decode(encoded.clone()), Ok(command));
@@ -431,6 +443,15 @@ mod tests {
                 prop_assert_eq!(command.encode(), encoded);
             }
         }
+    }
+
+    #[test]
+    fn the_author_follows_the_action() {
+        let action = Action::Compact(3);
+        let anonymous = Command { header: Header::sample(), action, author: None };
+        let signed = Command { author: Some(Author::new("token:a")), ..anonymous.clone() };
+        assert_eq!(signed.encode(), [&anonymous.encode()[..], b"\x07token:a"].concat());
+        assert_eq!(Command::decode(signed.encode()), Ok(signed));
     }
 
     #[test]
@@ -461,7 +482,9 @@ mod tests {
         let value = Bytes::from(vec![0; VALUE_BYTES_HARD_MAX]);
         let condition = Condition::Value(value.clone());
         let operation = Operation::Put { key, value, condition };
-        let command = Command { header: Header::sample(), action: operation.into() }.encode();
+        let author = Some(Author::new(&"a".repeat(1_000)));
+        let command =
+            Command { header: Header::sample(), action: operation.into(), author }.encode();
         let entry = Payload::encode(0, &Content::Commands(vec![command]));
         assert!(entry.0.len() < ENTRY_BYTES_MAX, "{} bytes", entry.0.len());
     }

@@ -42,6 +42,8 @@ pub struct WatchRequest {
     pub is_checked: bool,
     /// Whether events must include the previous row. They may include it anyway.
     pub previous: bool,
+    /// Whether the client gets the events' authors. The events may have them anyway.
+    pub authors: bool,
     /// Whether the caller may turn on the history of a hashed collection whose setting is unset.
     pub may_enable_history: bool,
     /// Asks for progress sooner than every few seconds.
@@ -60,6 +62,7 @@ impl WatchRequest {
             check_cursor: true,
             is_checked: false,
             previous: true,
+            authors: false,
             may_enable_history: false,
             progress: None,
             progress_interval: WATCH_PROGRESS_INTERVAL,

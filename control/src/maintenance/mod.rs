@@ -101,7 +101,7 @@ fn encode(partition: Partition, step: Maintenance) -> Bytes {
         shard,
         collection,
     };
-    Command { header, action: Action::Maintain(step) }.encode()
+    Command { header, action: Action::Maintain(step), author: None }.encode()
 }
 
 /// Remembers for one view which partitions accept commands.

@@ -180,7 +180,14 @@ mod tests {
 
     fn event(key: &'static str, version: u64, bytes: usize) -> Arc<Event> {
         let row = Row { key: key.into(), value: vec![0; bytes].into(), version, ..Row::default() };
-        Arc::new(Event { shard: ShardId(0), kind: EventKind::Put, row, previous: None, time_ms: 0 })
+        Arc::new(Event {
+            shard: ShardId(0),
+            kind: EventKind::Put,
+            row,
+            previous: None,
+            time_ms: 0,
+            author: None,
+        })
     }
 
     fn at(position: u64) -> Positions {

@@ -84,7 +84,7 @@ fn probe(gid: GroupId) -> Bytes {
     // A leader whose disk is low still admits a delete.
     let delete = Operation::Delete { key: "repair probe".into(), condition: Condition::Always };
     let header = Header { shard: ShardId(SHARDS), ..header };
-    Command { header, action: delete.into() }.encode()
+    Command { header, action: delete.into(), author: None }.encode()
 }
 
 /// Whether a probe's result comes from its entry, and not from the leader's admission.

@@ -17,7 +17,7 @@ use api::wire::peer;
 use api::wire::peer::lookup_client::LookupClient;
 use api::wire::peer::lookup_response::Result as Wire;
 use api::wire::peer::lookup_server::Lookup;
-use api::{GroupId, NodeId, Unavailable};
+use api::{Author, GroupId, NodeId, Unavailable};
 use runtime::account::{self, Account};
 use state::Interrupt;
 
@@ -214,6 +214,9 @@ async fn forward(
                 for (event, time_ms) in events.iter_mut().zip(response.times_ms) {
                     event.time_ms = time_ms;
                 }
+                for (event, name) in events.iter_mut().zip(response.authors) {
+                    event.author = (!name.is_empty()).then(|| Author::new(&name));
+                }
             }
             Ok(Ok(reply))
         }
@@ -266,18 +269,20 @@ impl<N: LocalNode> Lookup for LookupService<N> {
         let has_found_rows = attempts > 1 || account.prepaid_bytes() > 0;
         let served = served.filter(|served| served.is_ok() || !has_found_rows);
 
-        let times_ms = match &served {
-            Some(Ok(Ok(Reply { found: ReadOutput::Changes { events, .. }, .. }))) => {
-                events.iter().map(|event| event.time_ms).collect()
-            }
-            _ => Vec::new(),
+        let events = match &served {
+            Some(Ok(Ok(Reply { found: ReadOutput::Changes { events, .. }, .. }))) => &events[..],
+            _ => &[],
         };
+        let times_ms = events.iter().map(|event| event.time_ms).collect();
+        let authors = events.iter().map(|event| event.author.as_ref().map_or("", Author::as_str));
+        let authors = authors.map(str::to_owned).collect();
+
         let result = match served.unwrap_or(Err(Unavailable::Busy { group: group.gid })) {
             Ok(Ok(reply)) => Wire::Reply(reply.to_bytes()),
             Ok(Err(error)) => Wire::Error(error.to_bytes()),
             Err(error) => Wire::Refused((&error).into()),
         };
-        limit.respond(peer::LookupResponse { result: Some(result), times_ms })
+        limit.respond(peer::LookupResponse { result: Some(result), times_ms, authors })
     }
 }
 

@@ -184,7 +184,7 @@ mod tests {
             collection: CollectionId(4),
         };
         let operation = Operation::PutValue { key: "k".into(), value: "v".into() };
-        Command { header, action: operation.into() }.encode()
+        Command { header, action: operation.into(), author: None }.encode()
     }
 
     #[test]
@@ -206,6 +206,9 @@ mod tests {
         assert!(admit(GroupId(1), &vec![good; BATCH_COMMANDS_MAX + 1]).is_err());
         let large = Operation::PutValue { key: "k".into(), value: vec![0; ENTRY_BYTES_MAX].into() };
         let header = Command::decode(data_command()).unwrap().header;
-        assert!(admit(GroupId(1), &[Command { header, action: large.into() }.encode()]).is_err());
+        assert!(
+            admit(GroupId(1), &[Command { header, action: large.into(), author: None }.encode()])
+                .is_err()
+        );
     }
 }

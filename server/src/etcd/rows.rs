@@ -144,7 +144,7 @@ mod tests {
         let lineage = Some(Lineage { created: 2, writes: 3, lease: LeaseId::new(u64::MAX) });
         let stored = Row { value: vec![0xfb; 10_000].into(), lineage, ..deleted.clone() };
         let change = |kind, row, previous| {
-            Arc::new(Event { shard: ShardId(0), kind, row, previous, time_ms: 0 })
+            Arc::new(Event { shard: ShardId(0), kind, row, previous, time_ms: 0, author: None })
         };
         let events = vec![
             change(EventKind::Put, stored.clone(), None),

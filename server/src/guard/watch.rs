@@ -12,10 +12,11 @@ use api::auth::Permission;
 use api::row::KeyRange;
 use api::service::{
     Call, Consistency, EtcdSnapshot, Holder, LockName, RequestError, Row, WatchMessage,
-    WatchRequest,
+    WatchRequest, WatchStream,
 };
+use api::watch::Event;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 
 use super::Guard;
 use super::kv::read_error;
@@ -87,8 +88,12 @@ impl Guard {
         let call = self.checked(call, |_| Ok(()))?;
 
         let previous = request.previous;
+        let authors = request.authors;
         let opening = self.account().scope(self.state.service.watch(call, request));
-        let messages = opening.await.map_err(read_error)?;
+        let mut messages = opening.await.map_err(read_error)?;
+        if authors {
+            messages = self.hide_authors_from_anonymous(messages);
+        }
         Ok(subscription.guard(messages, move |message: &WatchMessage| {
             let rows = message.events.iter().map(|event| {
                 let before = event.previous.as_ref().filter(|_| previous);
@@ -96,6 +101,22 @@ impl Guard {
             });
             Cost { bytes: rows.sum(), events: message.events.len() }
         }))
+    }
+
+    /// The name of a user is half of a login. A certificate may lose its role at any message.
+    fn hide_authors_from_anonymous(&self, messages: WatchStream) -> WatchStream {
+        let state = Arc::clone(&self.state);
+        let identity = self.identity.clone();
+        let hidden = messages.map_ok(move |mut message| {
+            let principal = identity.principal(&*state.service, Consistency::Linearizable);
+            if !principal.is_ok_and(|principal| principal.is_some_and(|it| it.is_known())) {
+                for event in message.events.iter_mut().filter(|event| event.author.is_some()) {
+                    *event = Arc::new(Event { author: None, ..Event::clone(event) });
+                }
+            }
+            message
+        });
+        hidden.boxed()
     }
 
     /// Streams a lock's holder, which requires `read` on the lock's prefix.

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use api::Author;
 use api::service::{WatchMessage, WatchRequest};
 use api::watch::{Event, EventKind};
 use axum::http::request::Parts;
@@ -19,13 +20,14 @@ use crate::request::Request;
 
 /// The query parameters of a watch.
 const PARAMETERS: &[&str] =
-    &["key", "prefix", "start", "end", "cursor", "previous", "times", "format"];
+    &["key", "prefix", "start", "end", "cursor", "previous", "times", "authors", "format"];
 
 /// The optional fields that a watch has requested for its events.
 #[derive(Clone, Copy)]
 struct Extras {
     previous: bool,
     times: bool,
+    authors: bool,
 }
 
 /// One message of a watch. Without events, it reports progress.
@@ -56,6 +58,9 @@ enum WatchEvent<'e> {
         /// When it happened, in milliseconds since 1970, if the watch requested times.
         #[serde(skip_serializing_if = "Option::is_none")]
         time_ms: Option<u64>,
+        /// The principal that made the change, if that is known and the watch requested authors.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        author: Option<&'e str>,
     },
     /// The row was deleted.
     Delete {
@@ -73,6 +78,9 @@ enum WatchEvent<'e> {
         /// When it happened, in milliseconds since 1970, if the watch requested times.
         #[serde(skip_serializing_if = "Option::is_none")]
         time_ms: Option<u64>,
+        /// The principal that made the change, if that is known and the watch requested authors.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        author: Option<&'e str>,
     },
 }
 
@@ -89,8 +97,9 @@ pub(crate) async fn watch(request: Request<'_>) -> Result<Reply, HttpError> {
 
     let range = range.unwrap_or_default();
     let previous = query.flag("previous")?;
-    let watch = WatchRequest { previous, ..WatchRequest::new(collection, range, cursor) };
-    let extras = Extras { previous, times: query.flag("times")? };
+    let authors = query.flag("authors")?;
+    let watch = WatchRequest { previous, authors, ..WatchRequest::new(collection, range, cursor) };
+    let extras = Extras { previous, times: query.flag("times")?, authors };
 
     let opening = Opening::new(&request, &query)?;
     let opened = request.run(|guard, call| async move {
@@ -119,6 +128,7 @@ fn event(change: &Event, extras: Extras) -> Segments {
     let Event { kind, row, previous, .. } = change;
     let previous = previous.as_ref().filter(|_| extras.previous);
     let time_ms = extras.times.then_some(change.time_ms);
+    let author = change.author.as_ref().filter(|_| extras.authors).map(Author::as_str);
 
     let mut values = Vec::new();
     let mut json_row = |row| {
@@ -131,9 +141,12 @@ fn event(change: &Event, extras: Extras) -> Segments {
     };
 
     let event = match kind {
-        EventKind::Put => {
-            WatchEvent::Put { row: json_row(row), previous: previous.map(json_row), time_ms }
-        }
+        EventKind::Put => WatchEvent::Put {
+            row: json_row(row),
+            previous: previous.map(json_row),
+            time_ms,
+            author,
+        },
         EventKind::Delete(cause) => {
             let encoding = Encoding::for_fields([&row.key]);
             WatchEvent::Delete {
@@ -143,6 +156,7 @@ fn event(change: &Event, extras: Extras) -> Segments {
                 cause: cause.name(),
                 previous: previous.map(json_row),
                 time_ms,
+                author,
             }
         }
     };

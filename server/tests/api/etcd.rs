@@ -63,7 +63,14 @@ const PROGRESS: RequestUnion = RequestUnion::ProgressRequest(WatchProgressReques
 pub(crate) fn advance(feed: &Feed, position: u64, versions: &[u64]) {
     let event = |&version| {
         let row = Row { key: "k".into(), version, ..Row::default() };
-        Arc::new(Event { shard: ShardId(0), kind: EventKind::Put, row, previous: None, time_ms: 0 })
+        Arc::new(Event {
+            shard: ShardId(0),
+            kind: EventKind::Put,
+            row,
+            previous: None,
+            time_ms: 0,
+            author: None,
+        })
     };
     let (cursor, events) = (position.to_string(), versions.iter().map(event).collect());
     feed.send(Ok(WatchMessage { cursor, events, stalled: ShardSet::default() })).unwrap();

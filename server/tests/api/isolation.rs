@@ -156,6 +156,7 @@ async fn an_unread_watch_ends_with_its_token() {
         row,
         previous: None,
         time_ms: 0,
+        author: None,
     });
     for _ in 0..64 {
         feed.send(Ok(WatchMessage { events: vec![Arc::clone(&event)], ..progress("8") })).unwrap();

@@ -54,8 +54,14 @@ pub(crate) fn progress(cursor: &str) -> WatchMessage {
 
 fn changes() -> WatchMessage {
     let previous = Some(row(b"a", b"1", 3));
-    let event =
-        |kind, row| Event { shard: ShardId(0), kind, row, previous: previous.clone(), time_ms: 7 };
+    let event = |kind, row| Event {
+        shard: ShardId(0),
+        kind,
+        row,
+        previous: previous.clone(),
+        time_ms: 7,
+        author: Some(api::Author::new("user:u")),
+    };
     let put = event(EventKind::Put, row(b"a", b"2", 8));
     let delete = event(EventKind::Delete(Cause::Ttl), row(b"\xff", b"", 8));
     let stalled = [3, 4, 17].map(ShardId).into_iter().collect();

@@ -79,7 +79,7 @@ impl Batch {
         rows: &mut RowTable,
         txn: &mut RwTxn<'_>,
         dedup: &mut Dedup,
-        Command { header, action }: &Command,
+        Command { header, action, author }: &Command,
     ) -> Result<CommandResult, Fault> {
         self.place.1 += 1;
         let rejected = |error| Ok(CommandResult::Rejected(error));
@@ -113,7 +113,7 @@ impl Batch {
         rows.recorder = (shard.state == Ownership::Sending)
             .then(|| ChangeRecorder::new(MoveId(shard.last_migration), self.place));
         let now_ms = shard.time_offset.to_shard_time(self.now_ms);
-        let mutation = &mut Mutation::begin(rows, txn, partition, now_ms);
+        let mutation = &mut Mutation::begin(rows, txn, partition, now_ms, author.as_ref());
         let outcome = self.execute(mutation, header, action)?;
         Ok(if action.is_deduplicated() {
             dedup.record(header, outcome)

@@ -146,7 +146,8 @@ impl View {
             }
         };
 
-        Ok(Some(DeleteCost { bytes: self.bytes_of(&tally)?, is_divisible }))
+        let author_bytes = tally.rows * VALUE_COST * command.author_bytes() as u64;
+        Ok(Some(DeleteCost { bytes: self.bytes_of(&tally)? + author_bytes, is_divisible }))
     }
 
     /// Estimates the cost of the command's writes, in both branches of a transaction. Blocks on the

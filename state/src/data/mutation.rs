@@ -13,12 +13,13 @@
 //! * HISTORY-1: while a partition has a metadata row, every change of a user row writes a change
 //!   log row, and keeps the replaced row in that or in an undo row. A bulk load precedes the
 //!   history, and writes none.
+//! * AUTHOR-1: a change's author is the principal of the command that made it. An expiry has none.
 //! * TTL-1: a row has an entry in the expiry index if and only if it has a TTL.
 //! * LEASE-1: a row that names a lease is listed under that lease, which exists.
 
-use api::RowKind;
 use api::row::{self, Attributes, LeaseId, Lineage};
 use api::watch::{Cause, EventKind};
+use api::{Author, RowKind};
 use bytes::Bytes;
 use disk::Fault;
 
@@ -40,6 +41,7 @@ pub(crate) struct Mutation<'a, 't> {
     partition: Partition,
     /// The shard time of the log entry.
     pub(super) now_ms: u64,
+    author: Option<&'a Author>,
     /// The partition's metadata, which [`Self::finish`] stores if it has changed.
     pub(super) metadata: Option<Metadata>,
     /// The version of the user rows that this step changes, once there is one.
@@ -81,10 +83,21 @@ impl<'a, 't> Mutation<'a, 't> {
         txn: &'a mut RwTxn<'t>,
         partition: Partition,
         now_ms: u64,
+        author: Option<&'a Author>,
     ) -> Self {
         let metadata = rows.summary.metadata(partition);
         let expired = Vec::new();
-        Self { rows, txn, partition, now_ms, metadata, version: None, sequence: None, expired }
+        Self {
+            rows,
+            txn,
+            partition,
+            now_ms,
+            author,
+            metadata,
+            version: None,
+            sequence: None,
+            expired,
+        }
     }
 
     pub(super) fn reader(&self) -> PartitionReader<'_> {
@@ -326,7 +339,9 @@ impl<'a, 't> Mutation<'a, 't> {
     ) -> Result<(), Fault> {
         let chained = history::chained_row(slot, kind).filter(|_| self.rows.chains_changes);
         let link = chained.map(|replaced| Link { operation, replaced });
-        let value = change::encode(link, self.now_ms, kind, new);
+        // A command that finds an expired row deletes it, but has not caused that.
+        let author = self.author.filter(|_| kind != EventKind::Delete(Cause::Ttl));
+        let value = change::encode(link, self.now_ms, author, kind, new);
         let change_key = match chained {
             Some(_) => change::chained_key(version, slot.key()),
             None => change::keyed_key(version, operation, slot.key()),

@@ -4,9 +4,12 @@
 //! * Chained: `version:8 | 0xfffe | user key` -> `operation:2 | length:2 | replaced row | record`.
 //!   The replaced row is empty for a creation.
 //!
+//! A record is `time:8 | [0x80 | author] | kind | [copy]`.
+//!
 //! A row knows its version, but not its operation. The key of a chained change needs only the
 //! version, so each row leads to its change, and that to the row before it.
 
+use api::Author;
 use api::codec::{Malformed, Reader, put_bytes};
 use api::encode::Encode;
 use api::limits::TXN_OPS_HARD_MAX;
@@ -25,7 +28,10 @@ const CHAINED: u16 = 0xfffe;
 
 const _: () = assert!(TXN_OPS_HARD_MAX < CHAINED as usize);
 
-/// The most bytes of a change log row's value besides the two rows in it.
+/// Precedes the author. No kind has this tag.
+const AUTHORED: u8 = 0x80;
+
+/// The most bytes of a change log row's value besides the author's name and the two rows in it.
 const OVERHEAD_BYTES: usize = 64;
 
 /// A row of the change log.
@@ -55,6 +61,7 @@ pub(crate) struct Link<'t> {
 /// What a change did to its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Effect {
+    pub(crate) author: Option<Author>,
     pub(crate) kind: EventKind,
     /// What a put wrote, unless its value is longer than [`COPIED_BYTES_MAX`].
     pub(crate) copy: Option<(Attributes, Bytes)>,
@@ -97,11 +104,17 @@ impl<'t> Change<'t> {
 
     pub(crate) fn effect(&self) -> Result<Effect, Malformed> {
         let mut reader = Reader::new(Bytes::copy_from_slice(self.effect));
+        let mut author = None;
+        if reader.peek() == Some(AUTHORED) {
+            reader.u8("author")?;
+            author = Some(Author::take(&mut reader)?);
+        }
+
         let kind = Encode::take(&mut reader)?;
         // The copy has no flag byte: it is present if any bytes follow the kind.
         let copy = (!reader.is_empty()).then(|| Encode::take(&mut reader)).transpose()?;
         reader.end()?;
-        Ok(Effect { kind, copy })
+        Ok(Effect { author, kind, copy })
     }
 }
 
@@ -129,13 +142,16 @@ pub(crate) fn chained_key(version: u64, key: &[u8]) -> Vec<u8> {
 pub(crate) fn encode(
     link: Option<Link<'_>>,
     time_ms: u64,
+    author: Option<&Author>,
     kind: EventKind,
     written: Option<Row<'_>>,
 ) -> BytesMut {
     let copy = written.filter(|row| row.value.len() <= COPIED_BYTES_MAX);
     let replaced_bytes = link.map_or(0, |link| link.replaced.len());
     let copied_bytes = copy.map_or(0, |row| row.value.len());
-    let mut value = BytesMut::with_capacity(OVERHEAD_BYTES + replaced_bytes + copied_bytes);
+    let author_bytes = author.map_or(0, |author| author.as_str().len());
+    let mut value =
+        BytesMut::with_capacity(OVERHEAD_BYTES + replaced_bytes + copied_bytes + author_bytes);
 
     if let Some(Link { operation, replaced }) = link {
         value.put_u16(operation);
@@ -144,6 +160,10 @@ pub(crate) fn encode(
     }
 
     value.put_u64(time_ms);
+    if let Some(author) = author {
+        value.put_u8(AUTHORED);
+        author.put(&mut value);
+    }
     kind.put(&mut value);
     if let Some(row) = copy {
         row.attributes.put(&mut value);
@@ -161,17 +181,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_bytes_of_a_change_with_an_author_never_change() {
+        let kind = EventKind::Delete(Cause::Client);
+        let value = encode(None, 9, Some(&Author::new("a")), kind, None);
+        assert_eq!(hex::encode(value), "00000000000000098001610201");
+    }
+
+    #[test]
     fn fuzz_changes() {
         let written = Some(Row::new(CollectionId(1), b"key", 7, b"value"));
         let link = Some(Link { operation: 1, replaced: b"row" });
+        let author = Author::new("token:web");
         let seeds = [
-            (keyed_key(7, 1, b"key"), encode(None, 9, EventKind::Delete(Cause::Ttl), None)),
-            (chained_key(7, b"key"), encode(link, 9, EventKind::Put, written)),
+            (keyed_key(7, 1, b"key"), encode(None, 9, None, EventKind::Delete(Cause::Ttl), None)),
+            (chained_key(7, b"key"), encode(link, 9, Some(&author), EventKind::Put, written)),
         ];
         let key_bytes = chained_key(7, b"key").len();
         let seeds = seeds.map(|(key, value)| [&key[..], &value].concat());
 
-        Target::new("changes", seeds).memory(|bytes| bytes + 256).run(|input| {
+        Target::new("changes", seeds).memory(|bytes| 2 * bytes + 256).run(|input| {
             let decoded = input.decode(|bytes| {
                 let (key, value) = bytes.split_at_checked(key_bytes)?;
                 Change::parse(key, value)?.effect().ok()

@@ -79,7 +79,7 @@ impl Damage {
         let mut is_budget_known = true;
         let mut uses_highest_sequence = false;
         for encoded in commands {
-            let Ok(Command { header, action }) = Command::decode(encoded) else { return false };
+            let Ok(Command { header, action, .. }) = Command::decode(encoded) else { return false };
             let partition = Partition::from_header(&header);
             let history = view.summary().metadata(partition);
 

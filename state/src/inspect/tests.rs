@@ -88,7 +88,7 @@ impl Group {
                 shard: ShardId(shard),
                 collection: COLLECTION,
             };
-            Command { header, action }.encode()
+            Command { header, action, author: None }.encode()
         };
         let commands = actions.into_iter().map(encode).collect();
         self.apply(Content::Commands(commands)).await;

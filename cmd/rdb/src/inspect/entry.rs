@@ -142,10 +142,11 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
         });
     }
 
-    let Command { header, action } = Command::decode(encoded.clone())?;
+    let Command { header, action, author } = Command::decode(encoded.clone())?;
     let shard = header.shard;
     let collection = header.collection;
-    Ok(format!("{} (shard {shard}, collection {collection})", action::describe(&action)))
+    let by = author.map(|author| format!(" by {:?}", author.as_str())).unwrap_or_default();
+    Ok(format!("{}{by} (shard {shard}, collection {collection})", action::describe(&action)))
 }
 
 #[cfg(test)]
@@ -173,7 +174,7 @@ mod tests {
         };
         let (key, value) = (Bytes::from_static(b"k\xff"), Bytes::from_static(b"secret"));
         let operation = Operation::Put { key, value, condition: Condition::Always };
-        let encoded = Command { header, action: operation.into() }.encode();
+        let encoded = Command { header, action: operation.into(), author: None }.encode();
         let payload = Payload::encode(50, &Content::Commands(vec![encoded; 5]));
         let body = body(peer::entry::Content::Payload(payload.0));
         let described = describe(GroupId(1), &body).unwrap();

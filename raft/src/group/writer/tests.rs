@@ -293,7 +293,10 @@ async fn a_full_queue_admits_the_operator_and_does_not_delay_a_renewal() {
         collection: CollectionId(4),
     };
     let lease = |op: fn(LeaseId) -> LeaseOp| {
-        vec![Command { header, action: Action::Lease(op(LeaseId::new(7).unwrap())) }.encode()]
+        vec![
+            Command { header, action: Action::Lease(op(LeaseId::new(7).unwrap())), author: None }
+                .encode(),
+        ]
     };
     let admitted = [
         start(command(1), Origin::Here),

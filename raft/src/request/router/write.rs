@@ -21,8 +21,8 @@ use api::meta::CreateCollection;
 use api::row::Lifetime;
 use api::service::{Call, Consistency, RequestError};
 use api::{
-    Applied, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId, ShardId,
-    Unavailable, Verdict,
+    Applied, Author, CollectionId, Command, Fingerprint, GroupId, Header, RequestClass, RequestId,
+    ShardId, Unavailable, Verdict, version,
 };
 use space::{IdBudget, NewId};
 
@@ -227,11 +227,16 @@ impl Proposal for Submission<'_> {
         Ok(Destination { owner, collection: target.id, is_probe })
     }
 
-    fn encode(&self, _: &Cluster, header: Header, _: &Attempts) -> Bytes {
+    fn encode(&self, cluster: &Cluster, header: Header, attempts: &Attempts) -> Bytes {
         // The group reads only the header of a probe, and rejected data must not fill the log.
         let is_probing = self.admission == Admission::Probing;
         let action = if is_probing { Action::probe() } else { self.action.clone() };
-        Command { header, action }.encode()
+
+        let has_author =
+            || action.has_author() && cluster.topology().cluster_version >= version::AUTHORS;
+        let actor = attempts.actor.as_ref().filter(|_| has_author());
+        let author = actor.map(|actor| Author::new(&actor.principal));
+        Command { header, action, author }.encode()
     }
 
     fn probe_passed(&mut self, attempts: &mut Attempts) {

@@ -141,7 +141,7 @@ impl View {
         with_previous: bool,
     ) -> Result<Event, Fault> {
         let Change { version, key, time_ms, .. } = *change;
-        let Effect { kind, copy } = reader.effect_of(change)?;
+        let Effect { author, kind, copy } = reader.effect_of(change)?;
         let shard = reader.partition.shard;
         let owned = |row: Row<'_>| row.to_api(key, &|| self.shard_now_ms(shard));
         let row = match (kind, copy) {
@@ -160,7 +160,7 @@ impl View {
         };
 
         let previous = if with_previous { reader.replaced_by(change)? } else { None };
-        Ok(Event { shard, kind, row, previous: previous.map(owned), time_ms })
+        Ok(Event { shard, kind, row, previous: previous.map(owned), time_ms, author })
     }
 }
 

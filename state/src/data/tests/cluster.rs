@@ -142,7 +142,7 @@ impl Cluster {
             shard: ShardId(shard),
             collection: CollectionId(collection),
         };
-        Command { header, action }
+        Command { header, action, author: None }
     }
 
     pub(super) fn send_to(&mut self, gid: u32, command: &Command) -> CommandResult {

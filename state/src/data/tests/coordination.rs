@@ -1,5 +1,6 @@
 //! Tests of TTLs, history, transactions and leases, and the helpers that they share.
 
+mod authors;
 mod blobs;
 mod chains;
 mod cost;
@@ -35,7 +36,7 @@ const PARTITION: Partition = Partition { shard: ShardId(0), collection: Collecti
 impl Harness {
     /// Builds a new request for [`PARTITION`].
     fn request(&mut self, action: Action) -> Command {
-        Command { header: self.header(0, 1, &append("key")), action }
+        Command { header: self.header(0, 1, &append("key")), action, author: None }
     }
 
     /// Runs the actions in one entry.

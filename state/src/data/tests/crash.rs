@@ -16,7 +16,11 @@ fn put(harness: &mut Harness, key: u8, value: u8) -> Command {
         Some(0) => Operation::Delete { key, condition: Condition::Always },
         _ => Operation::Put { key, value, condition: Condition::Always },
     };
-    Command { header: harness.header(shard, collection, &operation), action: operation.into() }
+    Command {
+        header: harness.header(shard, collection, &operation),
+        action: operation.into(),
+        author: None,
+    }
 }
 
 fn entries(harness: &mut Harness, script: &[Vec<(u8, u8)>]) -> Vec<Content> {

@@ -190,7 +190,8 @@ impl Harness {
 
     /// Runs one command in an entry of its own.
     pub(super) fn command(&mut self, header: Header, action: impl Into<Action>) -> CommandResult {
-        let mut results = self.apply(&commands(&[Command { header, action: action.into() }]));
+        let mut results =
+            self.apply(&commands(&[Command { header, action: action.into(), author: None }]));
         assert_eq!(results.len(), 1);
         results.remove(0)
     }

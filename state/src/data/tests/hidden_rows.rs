@@ -32,7 +32,7 @@ fn create(harness: &mut Harness, number: u8) -> Content {
     let value = vec![0xaa; value_bytes].into();
     let put = Operation::Put { key: user_key(number).into(), value, condition: Condition::Absent };
     let header = harness.header(SHARD.0, COLLECTION.0, &put);
-    commands(&[Command { header, action: put.into() }])
+    commands(&[Command { header, action: put.into(), author: None }])
 }
 
 /// Fills several pages with short and long rows, between two other collections.

@@ -23,8 +23,12 @@ fn an_unreadable_payload_is_a_fault_and_changes_nothing() {
     harness.put(0, 1, b"k", b"v");
     let before = harness.dump();
     let operation = put(b"other".to_vec(), b"v".to_vec());
-    let good =
-        Command { header: harness.header(0, 1, &operation), action: operation.into() }.encode();
+    let good = Command {
+        header: harness.header(0, 1, &operation),
+        action: operation.into(),
+        author: None,
+    }
+    .encode();
     let truncated = good.slice(..good.len() - 1);
     let payloads = [
         Payload(Bytes::new()),
@@ -57,6 +61,7 @@ fn commands_beyond_the_format_get_a_result_and_the_others_run() {
         .map(|(shard, operation)| Command {
             header: harness.header(shard, 1, &operation),
             action: operation.into(),
+            author: None,
         })
         .into();
     let verdicts: Vec<_> = harness
@@ -109,7 +114,11 @@ fn many_small_commands_do_not_return_more_than_memory_holds() {
                 value: Bytes::new(),
                 condition: Condition::Absent,
             };
-            Command { header: harness.header(0, 1, &operation), action: operation.into() }
+            Command {
+                header: harness.header(0, 1, &operation),
+                action: operation.into(),
+                author: None,
+            }
         })
         .collect();
     let carried = harness

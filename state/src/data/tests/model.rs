@@ -225,7 +225,7 @@ impl Pair {
                     let operation = operation.clone();
                     let shard = shard_of(operation.key());
                     let header = self.harness.header(shard, *collection, &operation);
-                    Command { header, action: operation.into() }
+                    Command { header, action: operation.into(), author: None }
                 }
                 Work::Again(_) | Work::Misuse(..) if self.sent.is_empty() => continue,
                 Work::Again(which) => which.get(&self.sent).clone(),
@@ -234,7 +234,7 @@ impl Pair {
                     header.shard = api::ShardId(shard_of(operation.key()));
                     header.collection = CollectionId(*collection);
                     header.fingerprint = fingerprint(*collection, operation);
-                    Command { header, action: operation.clone().into() }
+                    Command { header, action: operation.clone().into(), author: None }
                 }
             };
             self.sent.push(command);

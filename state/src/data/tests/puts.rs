@@ -13,7 +13,7 @@ const MANY_PAGES: usize = 8 << 10;
 fn put(harness: &mut Harness, number: usize, value: &[u8]) -> Command {
     let (key, value) = (format!("{number:05}").into(), value.to_vec().into());
     let operation = Operation::Put { key, value, condition: Condition::Always };
-    Command { header: harness.header(0, 1, &operation), action: operation.into() }
+    Command { header: harness.header(0, 1, &operation), action: operation.into(), author: None }
 }
 
 #[test]

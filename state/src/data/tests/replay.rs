@@ -84,10 +84,11 @@ fn issue_times_are_accepted_up_to_their_class_bounds() {
 fn the_same_id_twice_in_one_entry_runs_once() {
     let mut harness = Harness::serving(&[0]);
     let header = harness.header(0, 1, &append());
-    let command = Command { header, action: append().into() };
+    let command = Command { header, action: append().into(), author: None };
     let other = Command {
         header: Header { fingerprint: Fingerprint(1), ..header },
         action: append().into(),
+        author: None,
     };
     let results = harness.apply(&commands(&[command.clone(), command, other]));
     let done = Outcome {

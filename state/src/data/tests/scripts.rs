@@ -304,7 +304,7 @@ impl Arguments {
         if self.named.contains_key("fingerprint") {
             header.fingerprint = Fingerprint(self.number("fingerprint"));
         }
-        Command { header, action: operation.into() }
+        Command { header, action: operation.into(), author: None }
     }
 
     fn operation(&self) -> Operation {

@@ -57,7 +57,7 @@ fn put(index: u64) -> Command {
         shard: ShardId(5),
         collection: CollectionId(1),
     };
-    Command { header, action: operation.into() }
+    Command { header, action: operation.into(), author: None }
 }
 
 pub(super) fn log_to(last: u64) -> Vec<Entry> {

@@ -72,7 +72,7 @@ fn command(number: u64) -> Command {
         shard: ShardId(shard * 80),
         collection: CollectionId(u32::try_from(1 + number % 500 % 3).unwrap()),
     };
-    Command { header, action: operation.into() }
+    Command { header, action: operation.into(), author: None }
 }
 
 fn log(entries: std::ops::Range<u64>) -> Vec<Entry> {

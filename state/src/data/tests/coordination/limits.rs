@@ -29,7 +29,11 @@ fn small_appends_to_a_large_value_are_cut_off_within_an_entry() {
     let action = write(Operation::append("a".into(), "x".into()), Lifetime::Forever);
     let mut entry = Vec::from_iter((0..1_022).map(|_| group.request(action.clone())));
     entry.push(group.request(Action::Lease(LeaseOp::Renew(lease(1)))));
-    entry.push(Command { header: group.header(0, 2, &append("a")), action: append("a").into() });
+    entry.push(Command {
+        header: group.header(0, 2, &append("a")),
+        action: append("a").into(),
+        author: None,
+    });
     let results = group.apply(&commands(&entry));
     assert!(results[..64].iter().all(|result| *result != OVERLOADED));
     assert!(results[64..1_022].iter().all(|result| *result == OVERLOADED));
@@ -44,11 +48,11 @@ fn a_metered_entry_bounds_a_collection_without_history_and_serves_the_others() {
     let mut group = Harness::serving(&[0]);
     group.put(0, 2, b"a", &vec![0; MIB]);
     group.act(grant(1, 2_000));
-    let mut entry =
-        Vec::from_iter((0..100).map(|_| Command {
-            header: group.header(0, 2, &append("a")),
-            action: append("a").into(),
-        }));
+    let mut entry = Vec::from_iter((0..100).map(|_| Command {
+        header: group.header(0, 2, &append("a")),
+        action: append("a").into(),
+        author: None,
+    }));
     let small = [set("b", "x"), txn([delete_all()]), Action::Lease(LeaseOp::Revoke(lease(1)))];
     entry.extend(small.map(|action| group.request(action)));
     let results = group.apply_metered(&commands(&entry));
@@ -72,6 +76,7 @@ fn a_metered_entry_runs_no_large_command_after_its_budget() {
         let mut entry = Vec::from_iter((0..4).map(|_| Command {
             header: group.header(0, 2, &append("a")),
             action: append("a").into(),
+            author: None,
         }));
         entry.push(group.request(large));
         entry.push(group.request(Action::Lease(LeaseOp::Renew(lease(1)))));
@@ -108,7 +113,11 @@ fn an_overloaded_entry_starts_no_history() {
     group.put(0, 2, b"a", b"restored");
     let action = write(Operation::append("a".into(), "x".into()), Lifetime::Forever);
     let mut entry = Vec::from_iter((0..10).map(|_| group.request(action.clone())));
-    entry.push(Command { header: group.header(0, 2, &append("a")), action: txn([delete_all()]) });
+    entry.push(Command {
+        header: group.header(0, 2, &append("a")),
+        action: txn([delete_all()]),
+        author: None,
+    });
     assert_eq!(group.apply(&commands(&entry)).pop(), Some(OVERLOADED));
 }
 

@@ -122,7 +122,14 @@ impl Model {
 
     fn record(&mut self, kind: EventKind, row: Row, previous: Option<Row>) {
         self.changed = true;
-        let event = Event { shard: ShardId(self.shard), kind, row, previous, time_ms: self.now_ms };
+        let event = Event {
+            shard: ShardId(self.shard),
+            kind,
+            row,
+            previous,
+            time_ms: self.now_ms,
+            author: None,
+        };
         self.log.extend(self.recording.then_some((self.now_ms, event)));
     }
 

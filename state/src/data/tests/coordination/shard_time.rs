@@ -53,7 +53,7 @@ fn a_skip_ages_neither_history_nor_leases() {
 #[test]
 fn a_retry_with_a_new_issue_time_is_replayed_after_a_skip() {
     let mut group = Harness::serving(&[0]);
-    let Command { mut header, action } = group.request(append("a").into());
+    let Command { mut header, action, .. } = group.request(append("a").into());
     let outcome = first(group.command(header, action.clone()));
     skip_an_hour(&mut group);
     header.issued_at_ms = group.time_ms;
