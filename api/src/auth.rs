@@ -3,7 +3,8 @@
 //! A *principal* is the sender of a request: the holder of a token or of a certificate, or else
 //! `anonymous`. Each has one [`Role`], whose [`Rule`]s grant permissions; there are no deny rules.
 //! The meta group holds the [`AuthStore`], applies one [`Change`] at a time, and records each in
-//! the [`audit`] log. These types are encoded as JSON in the log, on disk and in the HTTP API.
+//! the [`audit`] log. These types are encoded as JSON in the log, on disk and in the HTTP API,
+//! except that roles have another form there, which is in [`wire`].
 
 pub mod audit;
 mod change;
@@ -13,6 +14,7 @@ mod password;
 mod tests;
 mod token;
 mod user;
+pub mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -84,24 +86,22 @@ pub struct Role {
     pub limits: BTreeMap<Limit, u64>,
 }
 
-/// Grants permissions on the rows of a collection that have a key prefix.
+/// A rule as the cluster and its backups store it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "StoredRule"))]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
     /// A collection's name, or `*` for all collections.
-    #[cfg_attr(
-        feature = "schema",
-        schemars(length(min = 1, max = crate::limits::COLLECTION_NAME_BYTES_MAX))
-    )]
     pub collection: String,
     /// The prefix of the keys. If it is empty, the rule covers the whole collection.
     #[serde(default)]
-    #[cfg_attr(feature = "schema", schemars(length(max = crate::limits::KEY_BYTES_MAX_V3)))]
     pub prefix: String,
-    /// The permissions. `monitor` is valid only on `*`, without a prefix.
+    /// The permissions.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<Permission>"))]
     pub allow: BTreeSet<Permission>,
+    /// Whether the rule is on all names that start with `collection`. Requires cluster version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pattern: bool,
 }
 
 /// An action that a rule can allow.
@@ -118,6 +118,11 @@ pub enum Permission {
     Admin,
     /// On `*`, allows reading status and metrics.
     Monitor,
+    /// On `*`, includes `monitor`, and allows taking backups, which have every row.
+    Backup,
+    /// On `*`, includes `monitor`, and allows reading the audit log, roles, the lists of
+    /// principals, and the settings of collections.
+    Audit,
 }
 
 /// A limit on one principal at one node.
@@ -193,6 +198,7 @@ impl Role {
             collection: EVERYTHING.to_owned(),
             prefix: String::new(),
             allow: [Permission::Admin].into(),
+            pattern: false,
         };
         Self { rules: vec![rule], ..Self::default() }
     }
@@ -224,17 +230,26 @@ impl Role {
 
 impl Rule {
     fn is_on(&self, collection: &str) -> bool {
+        if self.pattern {
+            return collection != EVERYTHING && collection.starts_with(&self.collection);
+        }
         self.collection == EVERYTHING || self.collection == collection
     }
 
     fn grants(&self, permission: Permission) -> bool {
-        self.allow.contains(&permission) || self.allow.contains(&Permission::Admin)
+        self.allow.iter().any(|allowed| allowed.includes(permission))
+    }
+
+    /// What no two rules of a role have in common, and what orders them.
+    fn scope(&self) -> (&str, &str, bool) {
+        (&self.collection, &self.prefix, self.pattern)
     }
 }
 
 impl Permission {
     /// All permissions.
-    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Monitor];
+    pub const ALL: [Self; 6] =
+        [Self::Read, Self::Write, Self::Admin, Self::Monitor, Self::Backup, Self::Audit];
 
     /// Returns the permission's name in rules.
     pub fn name(self) -> &'static str {
@@ -243,7 +258,18 @@ impl Permission {
             Self::Write => "write",
             Self::Admin => "admin",
             Self::Monitor => "monitor",
+            Self::Backup => "backup",
+            Self::Audit => "audit",
         }
+    }
+
+    /// Returns whether the permission can be granted only on [`EVERYTHING`].
+    pub fn is_cluster_wide(self) -> bool {
+        matches!(self, Self::Monitor | Self::Backup | Self::Audit)
+    }
+
+    fn includes(self, other: Self) -> bool {
+        self == other || self == Self::Admin || (self.is_cluster_wide() && other == Self::Monitor)
     }
 }
 

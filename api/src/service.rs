@@ -28,7 +28,9 @@ use crate::id::RequestId;
 pub use crate::row::Row;
 pub use admin::Admin;
 pub use auth::Auth;
-pub use collections::{Collections, Created, Description, EtcdSnapshot, LogPosition, Revised};
+pub use collections::{
+    Collections, Configured, Created, Description, EtcdSnapshot, LogPosition, Revised,
+};
 pub use elections::{Candidate, Elections, Leader, Leaders, Ticket};
 pub use error::RequestError;
 pub use error_code::ErrorCode;

@@ -34,6 +34,9 @@ pub const FORWARD_STREAMS: u32 = 7;
 /// From this version on, commands and the history name their authors.
 pub const AUTHORS: u32 = 7;
 
+/// From this version on, a rule may have a pattern, and the permissions `backup` and `audit`.
+pub const TENANT_RULES: u32 = 7;
+
 /// The highest version of this release. Use [`latest`], which tests can raise.
 pub const LATEST: u32 = 7;
 

@@ -8,7 +8,7 @@ mod endless;
 pub mod error;
 pub mod headers;
 #[cfg(feature = "schema")]
-pub(crate) mod schema;
+pub mod schema;
 
 use std::time::Duration;
 

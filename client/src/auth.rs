@@ -24,17 +24,16 @@
 //!
 //! # Errors
 //!
-//! Except for [`Client::enable_auth`], every call requires the `admin` permission on `*` and a role
-//! other than `anonymous`. While access control is disabled, the calls fail with
-//! [`Error::Rejected`] and the code `rights_off`.
+//! A change requires the `admin` permission on `*`, a read requires `audit`, and neither is open to
+//! `anonymous`. The exceptions are [`Client::enable_auth`] and [`Client::whoami`]. While access
+//! control is disabled, the calls fail with [`Error::Rejected`] and the code `rights_off`.
 
 use std::fmt;
 use std::time::Duration;
 
 pub use api::auth::audit::{Actor, Record};
-pub use api::auth::{
-    Binding, Changed, Limit, Listed, ListedUser, Named, Permission, Role, RoleChange, Rule, TokenId,
-};
+pub use api::auth::wire::{Caller, Role, RoleChange, Rule};
+pub use api::auth::{Binding, Changed, Limit, Listed, ListedUser, Named, Permission, TokenId};
 use api::auth::{PasswordHash, Token, TokenHash, UserChange};
 #[cfg(feature = "passwords")]
 use api::{auth::Salt, limits::PASSWORD_BYTES_MAX};
@@ -113,6 +112,11 @@ impl Client {
     /// Returns [`Error::Rejected`] with the code `bad_request` if access control is not enabled.
     pub async fn replace_admin_token(&self, code: Option<&str>) -> Result<NewToken, Error> {
         self.new_token("enable", code, |hash| json!({"hash": hash})).await
+    }
+
+    /// Returns the principal that this client's credentials identify, with its role.
+    pub async fn whoami(&self) -> Result<Caller, Error> {
+        self.manage(RestRequest::new("whoami", Method::GET, &["auth", "whoami"])).await
     }
 
     /// Creates a token with the given role.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub use api::quota::QuotaUsage;
 use http::Method;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::entry::millis;
@@ -50,6 +50,26 @@ pub struct Summary {
     pub name: String,
     /// The collection's layout.
     pub layout: Layout,
+}
+
+/// A collection with all that was set on it.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Configured {
+    /// The collection's name.
+    pub name: String,
+    /// The collection's layout.
+    pub layout: Layout,
+    /// The limits on its history. It is `Some(None)` if history was turned off, and `None` if the
+    /// collection has the default of its layout.
+    #[serde(default, deserialize_with = "present")]
+    pub history: Option<Option<Retention>>,
+    /// The quota in bytes, if it has one.
+    pub quota_bytes: Option<u64>,
+}
+
+fn present<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Option<Retention>>, D::Error> {
+    Option::deserialize(json).map(Some)
 }
 
 /// A collection's settings and size.
@@ -169,6 +189,17 @@ impl Client {
             collections: Vec<Summary>,
         }
         let request = RestRequest::new("list collections", Method::GET, &["collections"]);
+        Ok(self.manage::<Listed>(request).await?.collections)
+    }
+
+    /// Returns the settings of all collections. This requires the permission `audit`.
+    pub async fn collection_settings(&self) -> Result<Vec<Configured>, Error> {
+        #[derive(Deserialize)]
+        struct Listed {
+            collections: Vec<Configured>,
+        }
+        let request = RestRequest::new("list settings", Method::GET, &["collections"]);
+        let request = RestRequest { query: &[("settings", "true")], ..request };
         Ok(self.manage::<Listed>(request).await?.collections)
     }
 

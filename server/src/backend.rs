@@ -18,10 +18,10 @@ use api::metrics::Metrics;
 use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
-    Ack, Call, Candidate, Check, Count, Counted, Created, Description, EtcdSnapshot, Found, Get,
-    Grant, Granted, Holder, Holders, Leader, Leaders, LocalStore, LockName, LockRequest, LockState,
-    Page, PeerReport, Reporter, RequestError, Revised, Scan, Service, Ticket, Topic, Transacted,
-    Transaction, WatchRequest, WatchStream, Write, Written,
+    Ack, Call, Candidate, Check, Configured, Count, Counted, Created, Description, EtcdSnapshot,
+    Found, Get, Grant, Granted, Holder, Holders, Leader, Leaders, LocalStore, LockName,
+    LockRequest, LockState, Page, PeerReport, Reporter, RequestError, Revised, Scan, Service,
+    Ticket, Topic, Transacted, Transaction, WatchRequest, WatchStream, Write, Written,
 };
 use api::snapshot::SnapshotRequested;
 use api::stall::CutOff;
@@ -65,6 +65,7 @@ backend! {
             -> Served<Created>;
         fn drop_collection(call: Call, name: String) -> Served<Ack>;
         fn list_collections(call: Call) -> Served<Vec<(String, Layout)>>;
+        fn list_settings(call: Call) -> Served<Vec<Configured>>;
         fn collection_settings(call: Call, name: String) -> Served<Settings>;
         fn describe_collection(call: Call, name: String) -> Served<Description>;
         fn set_history(call: Call, name: String, history: History) -> Served<Ack>;

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Change;
+use super::{Change, wire};
 use crate::collection;
 use crate::reshard::{NewGroup, Reshard};
 use crate::topology::{self, State, Topology};
@@ -104,7 +104,7 @@ pub fn describe_auth(change: &Change) -> (&'static str, Value) {
     match change {
         Change::Enable { hash, closed } => ("enable", json!({"id": hash.id(), "closed": closed})),
         Change::PutRole { name, change, replace } => {
-            let rules = &change.rules;
+            let rules = Vec::from_iter(change.rules.iter().map(wire::Rule::from));
             let limits = &change.limits;
             (
                 "put_role",

@@ -12,12 +12,12 @@ use super::{
     ADMIN, ANONYMOUS, AuthStore, Binding, EVERYTHING, Limit, Permission, Role, Rule, Switch, Token,
     TokenHash, TokenId, User, UserChange,
 };
-use crate::Verdict;
 use crate::limits::{
     CERTIFICATES_MAX, COLLECTION_NAME_BYTES_MAX, KEY_BYTES_MAX_V3, PRINCIPAL_NAME_BYTES_MAX,
     ROLES_MAX, RULES_MAX, TOKEN_TTL_MAX_MS, TOKENS_MAX, USERS_MAX,
 };
 use crate::service::RequestError;
+use crate::{Verdict, version};
 
 /// One change to the auth store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,14 +78,12 @@ pub enum Change {
 
 /// Rules and limits to set on a role. Those that are not named stay, unless the role is replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct RoleChange {
     /// Each rule replaces the one with the same collection and prefix. A rule without permissions
     /// removes it.
     pub rules: Vec<Rule>,
     /// The limits to set. `None` restores a limit's default.
-    #[cfg_attr(feature = "schema", schemars(with = "crate::wire::schema::Limits"))]
     pub limits: BTreeMap<Limit, Option<u64>>,
 }
 
@@ -190,13 +188,11 @@ impl AuthStore {
         }
 
         for rule in &change.rules {
-            role.rules.retain(|other| {
-                (&other.collection, &other.prefix) != (&rule.collection, &rule.prefix)
-            });
+            role.rules.retain(|other| other.scope() != rule.scope());
             role.rules.extend((!rule.allow.is_empty()).then(|| rule.clone()));
         }
         require(role.rules.len() <= RULES_MAX, Verdict::TooLarge)?;
-        role.rules.sort_by(|a, b| (&a.collection, &a.prefix).cmp(&(&b.collection, &b.prefix)));
+        role.rules.sort_by(|a, b| a.scope().cmp(&b.scope()));
 
         for (limit, max) in &change.limits {
             role.limits.remove(limit);
@@ -307,6 +303,20 @@ impl Change {
         }
     }
 
+    /// Returns the lowest cluster version at which the change may be proposed.
+    pub fn cluster_version(&self) -> u32 {
+        let is_new = |rule: &Rule| {
+            let new_permissions = [Permission::Backup, Permission::Audit];
+            rule.pattern || new_permissions.iter().any(|new| rule.allow.contains(new))
+        };
+        match self {
+            Self::PutRole { change, .. } if change.rules.iter().any(is_new) => {
+                version::TENANT_RULES
+            }
+            _ => version::MINIMUM,
+        }
+    }
+
     /// Returns the error for a `verdict` with which [`AuthStore::apply`] rejected this change.
     pub fn to_error(&self, verdict: Verdict) -> RequestError {
         let missing =
@@ -363,16 +373,20 @@ impl RoleChange {
     fn check(&self) -> Result<(), String> {
         let has_few_rules = self.rules.len() <= RULES_MAX;
         ensure(has_few_rules, || format!("a role may have at most {RULES_MAX} rules"))?;
-        for Rule { collection, prefix, allow } in &self.rules {
+        for Rule { collection, prefix, allow, pattern } in &self.rules {
             ensure((1..=COLLECTION_NAME_BYTES_MAX).contains(&collection.len()), || {
                 format!("a rule's collection must be 1 to {COLLECTION_NAME_BYTES_MAX} bytes, or *")
             })?;
             let fits = prefix.len() <= KEY_BYTES_MAX_V3;
             ensure(fits, || format!("a prefix may have at most {KEY_BYTES_MAX_V3} bytes"))?;
-            let is_on_all = collection == EVERYTHING && prefix.is_empty();
-            ensure(is_on_all || !allow.contains(&Permission::Monitor), || {
-                "monitor applies to the whole cluster: grant it on *, without a prefix".to_owned()
-            })?;
+
+            let is_on_all = collection == EVERYTHING && prefix.is_empty() && !pattern;
+            if let Some(wide) = allow.iter().find(|allowed| allowed.is_cluster_wide()) {
+                ensure(is_on_all, || {
+                    let name = wide.name();
+                    format!("{name} applies to the whole cluster: grant it on *, without a prefix")
+                })?;
+            }
         }
         self.limits.iter().try_for_each(|(limit, max)| {
             let top = limit.value_max();

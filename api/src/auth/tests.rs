@@ -43,9 +43,22 @@ fn a_rule_grants_its_permissions_on_its_keys_and_nothing_else() {
     };
     let cases = [("c", "a/1"), ("c", "a"), ("c", ""), ("cc", "a/"), ("x", "pq"), ("*", "")];
     assert_eq!(cases.map(|it| allowed(it.0, it.1)), ["write", "", "", "", "read", ""]);
-    assert_eq!(allowed("d", ""), "read,write,admin,monitor");
+    assert_eq!(allowed("d", ""), "read,write,admin,monitor,backup,audit");
     auth.apply(&role("r", rule("c", "a/", &[])), 0).unwrap();
     assert_eq!(auth.roles["r"].rules.len(), 2);
+}
+
+#[test]
+fn a_backup_job_and_an_auditor_may_also_monitor_and_nothing_else() {
+    for name in ["backup", "audit"] {
+        let mut auth = enabled();
+        let change = role("r", rule("*", "", &[name]));
+        auth.apply(&change, 0).unwrap();
+        let allowed = Permission::ALL.iter().filter(|it| auth.roles["r"].allows(**it, "*", b""));
+        assert_eq!(Vec::from_iter(allowed.map(|it| it.name())), ["monitor", name]);
+        assert_eq!(change.cluster_version(), 7);
+        assert!(role("r", rule("c", "", &[name])).check().is_err());
+    }
 }
 
 #[test]

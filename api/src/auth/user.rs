@@ -65,7 +65,6 @@ pub struct ListedUser {
 
 /// The fields to set on a user. A new user needs both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct UserChange {
     /// The name of the user's role.

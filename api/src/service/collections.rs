@@ -28,6 +28,9 @@ pub trait Collections {
     /// Returns the names and layouts of all collections, in byte order.
     fn list_collections(&self, call: Call) -> impl Response<Vec<(String, Layout)>>;
 
+    /// Returns the settings of all collections that are not being dropped, in byte order.
+    fn list_settings(&self, call: Call) -> impl Response<Vec<Configured>>;
+
     /// Returns a collection's settings, without asking any data group.
     fn collection_settings(&self, call: Call, name: String) -> impl Response<Settings>;
 
@@ -123,4 +126,15 @@ pub struct LogPosition {
     pub term: u64,
     /// The entry's index.
     pub index: u64,
+}
+
+/// A collection with all that can be set on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Configured {
+    /// The collection's name.
+    pub name: String,
+    /// Its layout and history setting.
+    pub settings: Settings,
+    /// Its quota, if it has one.
+    pub quota_bytes: Option<u64>,
 }

@@ -14,7 +14,7 @@ use crate::service::Consistency;
 use crate::{Applied, ClusterId, ShardId, ShardSet};
 
 /// Stands for a role's map from [`Limit`] to its value.
-pub(crate) struct Limits;
+pub struct Limits;
 
 macro_rules! schemas {
     ($($type:ty as $name:literal, $description:literal => $schema:expr;)*) => {$(

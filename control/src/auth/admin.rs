@@ -29,6 +29,9 @@ pub(crate) async fn change(
 ) -> Result<Changed, RequestError> {
     let cluster = router.node.cluster()?;
     let end = Instant::now() + call.timeout;
+    router.require_version(&cluster, change.cluster_version(), call.timeout).await?;
+
+    let call = Call { timeout: end.saturating_duration_since(Instant::now()), ..call };
     let (outcome, _) = router.meta_write(&cluster, call, change.clone()).await?;
     if !matches!(outcome.verdict, Verdict::Done | Verdict::Already) {
         return Err(change.to_error(outcome.verdict));

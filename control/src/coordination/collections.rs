@@ -6,8 +6,8 @@ use api::load::Load;
 use api::meta::CreateCollection;
 use api::query::{Read, Stats};
 use api::service::{
-    Ack, Call, Collections, Consistency, Created, Description, EtcdSnapshot, LogPosition,
-    RequestError, Response, Revised,
+    Ack, Call, Collections, Configured, Consistency, Created, Description, EtcdSnapshot,
+    LogPosition, RequestError, Response, Revised,
 };
 use api::{Verdict, version};
 
@@ -67,6 +67,20 @@ impl Collections for Control {
             .iter()
             .map(|(name, collection)| (name.to_string(), collection.settings.layout))
             .collect())
+    }
+
+    async fn list_settings(&self, call: Call) -> Result<Vec<Configured>, RequestError> {
+        let cluster = self.node.cluster()?;
+        self.router.catch_up_with_meta(&cluster, call).await?;
+
+        let meta = cluster.meta()?;
+        let live = meta.collections.iter().filter(|(_, collection)| !collection.dropping);
+        let configured = live.map(|(name, collection)| Configured {
+            name: name.to_string(),
+            settings: collection.settings,
+            quota_bytes: collection.quota_bytes,
+        });
+        Ok(configured.collect())
     }
 
     async fn collection_settings(

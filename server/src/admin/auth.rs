@@ -5,7 +5,8 @@ pub(crate) mod bodies;
 use std::sync::Arc;
 
 use api::auth::audit::Start;
-use api::auth::{AuthStore, Change, Named, Token, TokenHash, User};
+use api::auth::wire::{Caller, RoleChange};
+use api::auth::{AuthStore, Change, Named, Role, Token, TokenHash, User, UserChange};
 use api::service::{Call, Consistency, ErrorCode, RequestError};
 use api::wire::headers::ADMIN_CODE;
 use axum::http::request::Parts;
@@ -14,8 +15,8 @@ use bytes::Bytes;
 use tokio::task::spawn_blocking;
 
 use self::bodies::{
-    CertificateList, ChangeResponse, EnableAuth, NamedRole, NewBinding, NewToken, RoleList,
-    TokenList, UserList,
+    CertificateList, ChangeResponse, EnableAuth, NamedRole, NewBinding, NewToken, RoleBody,
+    RoleList, TokenList, UserBody, UserList,
 };
 use crate::auth::principal::{self, Need};
 use crate::call::Access;
@@ -40,6 +41,12 @@ struct AuthInput<'r> {
 }
 
 impl AuthInput<'_> {
+    /// Returns the name in the path. A body that was saved from a response may repeat it.
+    fn name(&self, in_body: Option<&str>) -> Result<String, HttpError> {
+        let name = decoded(self.name)?;
+        json::expect_name(in_body, &name).map(|()| name)
+    }
+
     fn hash_or_new(&mut self, hash: Option<TokenHash>) -> TokenHash {
         hash.unwrap_or_else(|| TokenHash::of(self.secret.insert(Token::secret(rand::random()))))
     }
@@ -58,10 +65,23 @@ pub(crate) async fn enable(request: Request<'_>) -> Result<Reply, HttpError> {
     .await
 }
 
+/// Handles `GET /v1/auth/whoami`, which needs no majority.
+pub(crate) async fn whoami(request: Request<'_>) -> Result<Reply, HttpError> {
+    request.query(&[])?;
+    let principal = request.guard.principal(Consistency::Linearizable)?;
+    let principal = principal.ok_or_else(|| read_error(RequestError::AuthDisabled))?;
+    let caller = Caller {
+        principal: principal.names.principal.clone(),
+        role: principal.role_name().to_owned(),
+        access: (&*principal.role).into(),
+    };
+    finish(Reply::json(&caller), &request)
+}
+
 /// Handles `GET /v1/auth/roles`.
 pub(crate) async fn roles(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let store = read_store(&mut request).await?;
-    let roles = store.roles.iter().map(|(name, role)| NamedRole(named(name, &**role))).collect();
+    let roles = store.roles.iter().map(|(name, role)| named_role(name, role)).collect();
     finish(Reply::json(&RoleList { roles }), &request)
 }
 
@@ -71,15 +91,17 @@ pub(crate) async fn role(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let name = decoded(request.segment(3))?;
     let absent = || read_error(RequestError::NoSuch { what: "role", name: format!("{name:.128}") });
     let role = store.roles.get(&name).ok_or_else(absent)?;
-    finish(Reply::json(&NamedRole(named(&name, &**role))), &request)
+    finish(Reply::json(&named_role(&name, role)), &request)
 }
 
 /// Handles `PUT` and `PATCH /v1/auth/roles/NAME`.
 pub(crate) async fn put_role(request: Request<'_>) -> Result<Reply, HttpError> {
     change(request, |input| {
         let example = r#"{"rules":[{"collection":"c","prefix":"a/","allow":["read"]}]}"#;
-        let name = decoded(input.name)?;
-        let change = json::object(&input.body, example)?;
+        let RoleBody { name, rules, limits } = json::object(&input.body, example)?;
+        let name = input.name(name.as_deref())?;
+        let change = RoleChange { rules, limits }.try_into();
+        let change = change.map_err(|why: String| HttpError::bad_request(why))?;
         Ok(Change::PutRole { name, change, replace: input.method == Method::PUT })
     })
     .await
@@ -130,8 +152,10 @@ pub(crate) async fn put_user(request: Request<'_>) -> Result<Reply, HttpError> {
         let example = r#"{"role":"app","password":{"salt":"HEX","hash":"HEX"}}"#;
         // The parser's message could quote a password that was sent in place of its hash.
         let invalid = |_| HttpError::bad_request(format!("invalid body: send one like {example}"));
-        let change = json::object(&input.body, example).map_err(invalid)?;
-        Ok(Change::PutUser { name: decoded(input.name)?, change })
+        let UserBody { name, role, password, .. } =
+            json::object(&input.body, example).map_err(invalid)?;
+        let change = UserChange { role, password };
+        Ok(Change::PutUser { name: input.name(name.as_deref())?, change })
     })
     .await
 }
@@ -151,8 +175,8 @@ pub(crate) async fn certificates(mut request: Request<'_>) -> Result<Reply, Http
 /// Handles `PUT /v1/auth/certs/NAME`.
 pub(crate) async fn bind(request: Request<'_>) -> Result<Reply, HttpError> {
     change(request, |input| {
-        let NewBinding { role } = json::object(&input.body, r#"{"role":"app"}"#)?;
-        Ok(Change::PutCertificate { name: decoded(input.name)?, role })
+        let NewBinding { name, role, .. } = json::object(&input.body, r#"{"role":"app"}"#)?;
+        Ok(Change::PutCertificate { name: input.name(name.as_deref())?, role })
     })
     .await
 }
@@ -165,7 +189,7 @@ pub(crate) async fn unbind(request: Request<'_>) -> Result<Reply, HttpError> {
 /// Handles `GET /v1/auth/audit`.
 pub(crate) async fn audit(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let start = audit_start(&request.query(&["after", "last"])?)?;
-    let call = as_administrator(&request.guard, request.call()?)?;
+    let call = signed(&request.guard, request.call()?, Need::Audit)?;
     let service = Arc::clone(&request.state().service);
     let timeout = call.timeout;
     let read = async move { service.audit(call, start).await.map_err(read_error) };
@@ -175,7 +199,7 @@ pub(crate) async fn audit(mut request: Request<'_>) -> Result<Reply, HttpError> 
 
 async fn read_store(request: &mut Request<'_>) -> Result<Arc<AuthStore>, HttpError> {
     request.query(&[])?;
-    let call = as_administrator(&request.guard, request.call()?)?;
+    let call = signed(&request.guard, request.call()?, Need::Audit)?;
     let service = Arc::clone(&request.state().service);
     let timeout = call.timeout;
     let read = async move { service.auth_store(call).await.map_err(read_error) };
@@ -210,8 +234,10 @@ async fn change(
             let actor = Some(guard.actor(&operator(&guard, head, *hash).await?));
             (Call { actor, ..call }, Some(hash.id()))
         }
-        Change::CreateToken { hash, .. } => (as_administrator(&guard, call)?, Some(hash.id())),
-        _ => (as_administrator(&guard, call)?, None),
+        Change::CreateToken { hash, .. } => {
+            (signed(&guard, call, Need::KnownAdmin)?, Some(hash.id()))
+        }
+        _ => (signed(&guard, call, Need::KnownAdmin)?, None),
     };
     change.check().map_err(HttpError::bad_request)?;
 
@@ -245,9 +271,9 @@ fn secret_lost() -> HttpError {
     HttpError::new(StatusCode::CONFLICT, ErrorCode::SecretLost, text).unknown()
 }
 
-/// Authorizes the call as an administrator's. It fails while auth is disabled on this node.
-fn as_administrator(guard: &Guard, call: Call) -> Result<Call, HttpError> {
-    let signed = Some(guard.authorize(call, Need::KnownAdmin)?).filter(|call| call.actor.is_some());
+/// Authorizes the call. It fails while auth is disabled on this node.
+fn signed(guard: &Guard, call: Call, need: Need) -> Result<Call, HttpError> {
+    let signed = Some(guard.authorize(call, need)?).filter(|call| call.actor.is_some());
     signed.ok_or_else(|| HttpError::from_service(&RequestError::AuthDisabled, false))
 }
 
@@ -278,6 +304,10 @@ async fn operator(guard: &Guard, head: &Parts, token: TokenHash) -> Result<Strin
     let text = format!("this is not the one-time code of {node}; read its file admin-code again");
     let wrong = HttpError::new(StatusCode::UNAUTHORIZED, ErrorCode::WrongCode, text);
     Err(guard.state.auth_throttle.slow_down(guard.identity.credentials.address, wrong).await)
+}
+
+fn named_role(name: &str, role: &Role) -> NamedRole {
+    NamedRole(named(name, role.into()))
 }
 
 fn named<T>(name: &str, entry: T) -> Named<T> {

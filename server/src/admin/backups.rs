@@ -59,7 +59,7 @@ pub(crate) async fn release(request: Request<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, HttpError> {
-    let call = request.guard.authorize(request.call()?, Need::KnownAdmin)?;
+    let call = request.guard.authorize(request.call()?, Need::Backup)?;
     let state = Arc::clone(request.state());
     let timeout = call.timeout;
     let read = async move {

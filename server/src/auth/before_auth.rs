@@ -27,7 +27,7 @@ pub(crate) fn admit(
     credentials: &Credentials,
     need: Need,
 ) -> Result<(), HttpError> {
-    let is_public = matches!(need, Need::Nothing | Need::Monitor);
+    let is_public = matches!(need, Need::Nothing | Need::Identity | Need::Monitor);
     let is_for_data = matches!(need, Need::Any | Need::Renewal);
     let is_client = || credentials.certificate.as_ref().is_some_and(|it| it.role == ROLE_CLIENT);
 

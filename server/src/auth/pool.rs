@@ -26,8 +26,10 @@ impl Pool {
             Need::Renewal => Self::Renewals,
             _ if credentials.operator().is_some() => Self::Operator,
             Need::Any => Self::Data,
-            Need::Monitor | Need::Admin | Need::KnownAdmin => Self::Admin,
-            Need::Nothing => Self::Public,
+            Need::Monitor | Need::Admin | Need::KnownAdmin | Need::Backup | Need::Audit => {
+                Self::Admin
+            }
+            Need::Nothing | Need::Identity => Self::Public,
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::http::error::HttpError;
 pub(crate) enum Need {
     /// The route is public, and credentials are ignored.
     Nothing,
+    /// Valid credentials, or none.
+    Identity,
     /// Any permission. The call is authorized once it has been parsed.
     Any,
     /// Like `Any`, for a route that only renews leases, which is admitted apart from bulk work.
@@ -30,6 +32,10 @@ pub(crate) enum Need {
     Admin,
     /// `admin` on everything, but not as `anonymous`: otherwise anyone could take over the cluster.
     KnownAdmin,
+    /// `backup`, but not as `anonymous`.
+    Backup,
+    /// `audit`, but not as `anonymous`.
+    Audit,
 }
 
 /// The sender of a request, with its role.
@@ -137,21 +143,23 @@ impl Principal {
 
     /// Checks that the principal meets a route's requirement.
     pub(crate) fn meets(&self, need: Need) -> Result<(), HttpError> {
+        let on_everything = |permission| {
+            let has = self.role.allows(permission, EVERYTHING, b"");
+            if has { Ok(()) } else { Err(self.lacks(permission, "everything (*)")) }
+        };
+
         match need {
-            Need::Nothing => Ok(()),
             Need::Any | Need::Renewal if self.role.rules.is_empty() => {
                 Err(self.lacks(Permission::Read, "anything"))
             }
-            Need::Any | Need::Renewal => Ok(()),
-            Need::KnownAdmin if !self.is_known() => {
+            Need::Nothing | Need::Identity | Need::Any | Need::Renewal => Ok(()),
+            Need::KnownAdmin | Need::Backup | Need::Audit if !self.is_known() => {
                 Err(self.lacks(Permission::Admin, "roles, tokens, backups and diagnostics"))
             }
-            Need::Monitor | Need::Admin | Need::KnownAdmin => {
-                let permission =
-                    if need == Need::Monitor { Permission::Monitor } else { Permission::Admin };
-                let has = self.role.allows(permission, EVERYTHING, b"");
-                if has { Ok(()) } else { Err(self.lacks(permission, "everything (*)")) }
-            }
+            Need::Monitor => on_everything(Permission::Monitor),
+            Need::Admin | Need::KnownAdmin => on_everything(Permission::Admin),
+            Need::Backup => on_everything(Permission::Backup),
+            Need::Audit => on_everything(Permission::Audit),
         }
     }
 

@@ -4,7 +4,7 @@ use api::auth::Permission;
 use api::collection::{History, Layout, Settings};
 use api::load::{Load, version_floor};
 use api::service::{
-    Ack, Call, Consistency, Created, Description, LocalStore, RequestError, Revised,
+    Ack, Call, Configured, Consistency, Created, Description, LocalStore, RequestError, Revised,
 };
 
 use super::Guard;
@@ -71,6 +71,16 @@ impl Guard {
         });
         self.allowance.spend(all.iter().map(|(name, _)| name.len()).sum());
         Ok(all)
+    }
+
+    /// Lists the settings of all collections, which requires `audit`.
+    pub(crate) async fn list_settings(&self, call: Call) -> Result<Vec<Configured>, HttpError> {
+        let _timer = self.trace.call("collection", "", Keys::Unknown);
+        let call = self.authorize(call, Need::Audit)?;
+        let size = |all: &Vec<Configured>| {
+            all.iter().map(|entry| size_of_val(entry) + entry.name.len()).sum()
+        };
+        self.metered(call, |call| self.state.service.list_settings(call), size).await
     }
 
     /// Reads the settings of a collection in which the principal may read or write some row.
@@ -151,6 +161,37 @@ impl Guard {
         self.state.service.set_history(call, name, history).await.map_err(write_error)
     }
 
+    /// Changes both a collection's history setting and its quota. A quota that the collection
+    /// already has needs no permission of its own.
+    pub(crate) async fn configure(
+        &self,
+        call: Call,
+        name: String,
+        history: History,
+        quota_bytes: Option<u64>,
+    ) -> Result<Ack, HttpError> {
+        let current = self.state.service.quota(self.administer(call.clone(), &name)?, name.clone());
+        let has_new_quota = current.await.map_err(read_error)? != quota_bytes;
+        if has_new_quota {
+            self.set_quota(quota_step(&call), name.clone(), quota_bytes).await?;
+        }
+        self.set_history(call, name, history).await.map_err(|error| error.unknown_if(has_new_quota))
+    }
+
+    /// Creates a collection like [`Self::create_collection`], and gives it a quota.
+    pub(crate) async fn create_with_quota(
+        &self,
+        call: Call,
+        name: String,
+        settings: Option<Settings>,
+        quota_bytes: u64,
+    ) -> Result<Created, HttpError> {
+        self.authorize(call.clone(), Need::Admin)?;
+        let created = self.create_collection(call.clone(), name.clone(), settings).await?;
+        let limited = self.set_quota(quota_step(&call), name, Some(quota_bytes)).await;
+        limited.map(|_| created).map_err(|error| error.unknown_if(created.is_new))
+    }
+
     /// Sets or removes a collection's quota. That requires `admin` on everything, so that a tenant
     /// cannot raise its own.
     pub(crate) async fn set_quota(
@@ -224,4 +265,9 @@ impl Guard {
     fn maintain(&self, call: Call, collection: &str) -> Result<Call, HttpError> {
         self.checked(call, |principal| principal.may(Permission::Admin, collection, None))
     }
+}
+
+/// The call that sets a quota, in a request that has another write.
+fn quota_step(call: &Call) -> Call {
+    Call { request_id: call.request_id.map(|id| id.for_step("quota")), ..call.clone() }
 }

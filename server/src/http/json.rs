@@ -77,6 +77,14 @@ pub(crate) fn object_or_none<T: DeserializeOwned>(
     object(if body.trim_ascii().is_empty() { b"{}" } else { body }, example)
 }
 
+/// Checks that the `name` of a body, if it has one, is the one in the path.
+pub(crate) fn expect_name(in_body: Option<&str>, in_path: &str) -> Result<(), HttpError> {
+    if in_body.is_none_or(|name| name == in_path) {
+        return Ok(());
+    }
+    Err(HttpError::bad_request("the name in the body differs from that in the path; leave it out"))
+}
+
 pub(crate) fn wrong(why: &str, example: &str) -> HttpError {
     HttpError::bad_request(format!("{why:.200}; send a body such as {example}"))
 }

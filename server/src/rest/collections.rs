@@ -1,64 +1,19 @@
 //! Serves `/v1/collections`: the list of collections, their settings and sizes, and compaction.
 
+pub(crate) mod settings;
+
 use api::collection::{History, Layout, Retention, Settings};
 use api::quota::QuotaUsage;
-use api::service::{Ack, Description, RequestError};
+use api::service::{Ack, Configured, Description, RequestError};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::fields::Nullable;
+use self::settings::SettingsBody;
 use crate::http::body::Kind;
 use crate::http::error::HttpError;
 use crate::http::json;
 use crate::http::reply::Reply;
 use crate::request::Request;
-
-/// The settings of a new collection.
-#[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "CollectionRequest"))]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NewCollection {
-    /// The layout. The default is `hashed`.
-    layout: Option<Layout>,
-    /// How much history to keep. `null` disables it, which only a hashed collection allows.
-    #[serde(default)]
-    #[cfg_attr(test, schemars(with = "Option<HistoryLimits>"))]
-    history: Nullable<HistoryLimits>,
-}
-
-/// A change of one of a collection's settings.
-#[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(extend("minProperties" = 1, "maxProperties" = 1)))]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CollectionChange {
-    /// How much history to keep. `null` disables it, which only a hashed collection allows.
-    #[serde(default)]
-    #[cfg_attr(test, schemars(with = "Option<HistoryLimits>"))]
-    history: Nullable<HistoryLimits>,
-    /// The quota. `null` removes it. Requires `admin` on everything.
-    #[serde(default)]
-    #[cfg_attr(test, schemars(with = "Option<u64>", range(min = 1)))]
-    quota_bytes: Nullable<u64>,
-}
-
-/// The limits on a collection's history. A missing field takes the default of the layout.
-#[derive(Clone, Copy, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-struct HistoryLimits {
-    /// The size of the history.
-    #[serde(default, deserialize_with = "json::present")]
-    #[cfg_attr(
-        test,
-        schemars(with = "u64", range(min = 1), skip_serializing_if = "Option::is_none")
-    )]
-    max_bytes: Option<u64>,
-    /// The age of the oldest change. `null` means no limit.
-    #[serde(default)]
-    #[cfg_attr(test, schemars(with = "Option<u64>", range(min = 1)))]
-    max_age_ms: Nullable<u64>,
-}
 
 /// A compaction of an ordered collection's history.
 #[derive(Deserialize)]
@@ -79,12 +34,31 @@ pub(crate) struct CollectionName {
     layout: Layout,
 }
 
+/// A collection in a list. Its settings are present only if they were requested and are set.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ListedCollection {
+    #[serde(flatten)]
+    name: CollectionName,
+    /// The limits on its history, or `null` if history was turned off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<HistorySetting>,
+    /// Its quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota_bytes: Option<u64>,
+}
+
+/// The limits on a history, or `null` for none.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct HistorySetting(Option<Retention>);
+
 /// The collections in which the principal may read or write some row.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CollectionList {
     /// The collections, in the order of their names.
-    collections: Vec<CollectionName>,
+    collections: Vec<ListedCollection>,
 }
 
 /// A collection's settings and size.
@@ -117,13 +91,27 @@ pub(crate) struct CollectionInfo {
 
 /// Handles `GET /v1/collections`.
 pub(crate) async fn list(request: Request<'_>) -> Result<Reply, HttpError> {
-    request.query(&[])?;
+    let has_settings = request.query(&["settings"])?.flag("settings")?;
     let listed = request.run(|guard, call| async move {
-        let all = guard.list_collections(call).await?.into_iter();
-        let collections = all.map(|(name, layout)| CollectionName { name, layout }).collect();
+        let collections = if has_settings {
+            guard.list_settings(call).await?.into_iter().map(with_settings).collect()
+        } else {
+            let all = guard.list_collections(call).await?.into_iter();
+            let names = all.map(|(name, layout)| CollectionName { name, layout });
+            names.map(|name| ListedCollection { name, history: None, quota_bytes: None }).collect()
+        };
         Ok(Reply::json(&CollectionList { collections }))
     });
     listed.await
+}
+
+fn with_settings(Configured { name, settings, quota_bytes }: Configured) -> ListedCollection {
+    let is_set = settings.history != History::Unset;
+    ListedCollection {
+        name: CollectionName { name, layout: settings.layout },
+        history: is_set.then(|| HistorySetting(settings.retention())),
+        quota_bytes,
+    }
 }
 
 /// Handles `GET /v1/collections/C`.
@@ -153,13 +141,22 @@ pub(crate) async fn create(mut request: Request<'_>) -> Result<Reply, HttpError>
     request.query(&[])?;
     let name = request.collection()?;
     let body = request.body(Kind::Json).await?;
-    let new: NewCollection = json::object_or_none(&body, r#"{"layout": "ordered"}"#)?;
+    let new: SettingsBody = json::object_or_none(&body, r#"{"layout": "ordered"}"#)?;
+    json::expect_name(new.name.as_deref(), &name)?;
+
     let layout = new.layout.unwrap_or_default();
-    let history = new.history.map(|limits| history(limits, layout, &name)).transpose()?;
+    let history = new.history(layout, &name)?;
+    let quota_bytes = new.quota_bytes()?.flatten();
     let settings = (new.layout.is_some() || history.is_some())
         .then(|| Settings { layout, history: history.unwrap_or_default() });
+
     let created = request.run(|guard, call| async move {
-        let created = guard.create_collection(call.clone(), name.clone(), settings).await?;
+        let created = match quota_bytes {
+            Some(bytes) => {
+                guard.create_with_quota(call.clone(), name.clone(), settings, bytes).await
+            }
+            None => guard.create_collection(call.clone(), name.clone(), settings).await,
+        }?;
         let layout = match settings {
             None if !created.is_new => guard.collection_settings(call, name.clone()).await?.layout,
             _ => created.layout,
@@ -175,19 +172,28 @@ pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError>
     const EXAMPLE: &str = r#"{"history": {"max_age_ms": 60000}}"#;
     request.query(&[])?;
     let name = request.collection()?;
-    let change: CollectionChange = json::object(&request.body(Kind::Json).await?, EXAMPLE)?;
+    let change: SettingsBody = json::object(&request.body(Kind::Json).await?, EXAMPLE)?;
+    json::expect_name(change.name.as_deref(), &name)?;
+    let quota_bytes = change.quota_bytes()?;
+
     let changed = request.run(|guard, call| async move {
-        match (change.history, change.quota_bytes) {
-            (Nullable::Given(limits), Nullable::Absent) => {
-                let layout = guard.layout_to_administer(call.clone(), name.clone()).await?;
-                let history = history(limits, layout, &name)?;
-                guard.set_history(call, name, history).await.map(done)
+        let mut history = None;
+        if change.layout.is_some() || change.has_history() {
+            let layout = guard.layout_to_administer(call.clone(), name.clone()).await?;
+            if change.layout.is_some_and(|given| given != layout) {
+                let mismatch = RequestError::LayoutMismatch { collection: name, layout };
+                return Err(HttpError::from_service(&mismatch, false));
             }
-            (Nullable::Absent, Nullable::Given(bytes)) => {
-                guard.set_quota(call, name, bytes).await.map(done)
-            }
-            _ => Err(json::wrong("give either history or quota_bytes", EXAMPLE)),
+            history = change.history(layout, &name)?;
         }
+
+        let changed = match (history, quota_bytes) {
+            (Some(history), Some(bytes)) => guard.configure(call, name, history, bytes).await?,
+            (Some(history), None) => guard.set_history(call, name, history).await?,
+            (None, Some(bytes)) => guard.set_quota(call, name, bytes).await?,
+            (None, None) => return Err(json::wrong("give history or quota_bytes", EXAMPLE)),
+        };
+        Ok(done(changed))
     });
     changed.await
 }
@@ -216,26 +222,4 @@ pub(crate) async fn compact(mut request: Request<'_>) -> Result<Reply, HttpError
 /// The response to a change that has no result of its own.
 pub(super) fn done(ack: impl Into<Ack>) -> Reply {
     Reply::bare(StatusCode::NO_CONTENT).replay(ack.into().replay)
-}
-
-/// Completes the limits with the layout's defaults. `None` disables history.
-fn history(
-    limits: Option<HistoryLimits>,
-    layout: Layout,
-    name: &str,
-) -> Result<History, HttpError> {
-    let Some(HistoryLimits { max_bytes, max_age_ms }) = limits else {
-        if layout == Layout::Ordered {
-            let required = RequestError::HistoryRequired { collection: name.to_owned() };
-            return Err(HttpError::from_service(&required, false));
-        }
-        return Ok(History::Disabled);
-    };
-    let default = layout.default_retention();
-    let max_bytes = max_bytes.unwrap_or(default.max_bytes);
-    let max_age_ms = max_age_ms.map(|given| given).unwrap_or(default.max_age_ms);
-    if max_bytes == 0 || max_age_ms == Some(0) {
-        return Err(HttpError::bad_request("max_bytes and max_age_ms must be positive"));
-    }
-    Ok(History::Kept(Retention { max_bytes, max_age_ms }))
 }

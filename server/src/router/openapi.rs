@@ -45,8 +45,7 @@ const EXTENSIONS: [(&str, &str); 4] = [
 /// Adds the request bodies. The types of their fields are added with them.
 fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<command::Command>();
-    schemas.subschema_for::<rest::collections::NewCollection>();
-    schemas.subschema_for::<rest::collections::CollectionChange>();
+    schemas.subschema_for::<rest::collections::settings::SettingsBody>();
     schemas.subschema_for::<rest::collections::Compaction>();
     schemas.subschema_for::<rest::load::LoadStep>();
     schemas.subschema_for::<rest::txn::parse::TxnBody>();
@@ -58,8 +57,8 @@ fn requests(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<auth::NewToken>();
     schemas.subschema_for::<auth::NewBinding>();
     schemas.subschema_for::<rest::batch::BatchBody>();
-    schemas.subschema_for::<api::auth::RoleChange>();
-    schemas.subschema_for::<api::auth::UserChange>();
+    schemas.subschema_for::<auth::RoleBody>();
+    schemas.subschema_for::<auth::UserBody>();
     schemas.subschema_for::<activity::LogOverride>();
     schemas.subschema_for::<ravel::RavelRow>();
     schemas.subschema_for::<dkv::DkvRow>();
@@ -70,6 +69,7 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<ProblemBody<'_>>();
     schemas.subschema_for::<command::reply::CommandResponse<'_>>();
     schemas.subschema_for::<rest::list::Rows<'_>>();
+    schemas.subschema_for::<rest::collections::CollectionName>();
     schemas.subschema_for::<rest::collections::CollectionList>();
     schemas.subschema_for::<rest::collections::CollectionInfo>();
     schemas.subschema_for::<rest::txn::TxnResponse<'_>>();
@@ -101,7 +101,8 @@ fn responses(schemas: &mut SchemaGenerator) {
     schemas.subschema_for::<cluster::NodeList>();
     schemas.subschema_for::<cluster::GroupList>();
     schemas.subschema_for::<auth::ChangeResponse>();
-    schemas.subschema_for::<auth::RoleList<'_>>();
+    schemas.subschema_for::<auth::RoleList>();
+    schemas.subschema_for::<api::auth::wire::Caller>();
     schemas.subschema_for::<auth::TokenList>();
     schemas.subschema_for::<auth::UserList>();
     schemas.subschema_for::<auth::CertificateList<'_>>();

@@ -10,7 +10,9 @@ use super::StateRouter;
 use super::builder::{ApiRouter, delete, get, post, put};
 use super::endpoint::Api;
 use crate::admin::{activity, auth, backups, cluster, health, metrics, reports, snapshots, status};
-use crate::auth::Need::{Admin, Any, KnownAdmin, Monitor, Nothing, Renewal};
+use crate::auth::Need::{
+    Admin, Any, Audit, Backup, Identity, KnownAdmin, Monitor, Nothing, Renewal,
+};
 use crate::command;
 use crate::compat::{dkv, ravel};
 use crate::console;
@@ -172,41 +174,36 @@ fn cluster() -> ApiRouter {
         .route("/v1/map", get(Monitor, cluster::map))
         .route("/v1/moves", get(Monitor, cluster::moves))
         // A backup has every row, and the hashes of all tokens.
-        .route("/v1/backups", get(Monitor, reports::backups).post(KnownAdmin, backups::cut))
-        .route(
-            "/v1/backups/{id}",
-            get(KnownAdmin, backups::read).delete(KnownAdmin, backups::release),
-        )
+        .route("/v1/backups", get(Monitor, reports::backups).post(Backup, backups::cut))
+        .route("/v1/backups/{id}", get(Backup, backups::read).delete(Backup, backups::release))
 }
 
 fn auth() -> ApiRouter {
     ApiRouter::new(Api::Node)
         // The handler authenticates the operator itself, even while auth is disabled.
         .route("/v1/auth/enable", post(Nothing, auth::enable))
-        .route("/v1/auth/roles", get(KnownAdmin, auth::roles))
+        .route("/v1/auth/whoami", get(Identity, auth::whoami))
+        .route("/v1/auth/roles", get(Audit, auth::roles))
         .route(
             "/v1/auth/roles/{name}",
-            get(KnownAdmin, auth::role)
+            get(Audit, auth::role)
                 .put(KnownAdmin, auth::put_role)
                 .patch(KnownAdmin, auth::put_role)
                 .delete(KnownAdmin, auth::delete_role),
         )
-        .route(
-            "/v1/auth/tokens",
-            get(KnownAdmin, auth::tokens).post(KnownAdmin, auth::create_token),
-        )
+        .route("/v1/auth/tokens", get(Audit, auth::tokens).post(KnownAdmin, auth::create_token))
         .route("/v1/auth/tokens/{id}", delete(KnownAdmin, auth::revoke_token))
-        .route("/v1/auth/users", get(KnownAdmin, auth::users))
+        .route("/v1/auth/users", get(Audit, auth::users))
         .route(
             "/v1/auth/users/{name}",
             delete(KnownAdmin, auth::delete_user).patch(KnownAdmin, auth::put_user),
         )
-        .route("/v1/auth/certs", get(KnownAdmin, auth::certificates))
+        .route("/v1/auth/certs", get(Audit, auth::certificates))
         .route(
             "/v1/auth/certs/{name}",
             put(KnownAdmin, auth::bind).delete(KnownAdmin, auth::unbind),
         )
-        .route("/v1/auth/audit", get(KnownAdmin, auth::audit))
+        .route("/v1/auth/audit", get(Audit, auth::audit))
 }
 
 async fn openapi(_: Request<'_>) -> Result<Reply, HttpError> {

@@ -11,7 +11,7 @@ use prost::Message;
 use serde_json::{Value, json};
 use tests::ca::{Leaf, TestCa, Valid};
 use tests::proxy::Proxy;
-use tests::{Client, Cluster, Credentials, Protocol, Response};
+use tests::{Client, Cluster, Credentials, Options, Protocol, Response};
 
 use crate::auth::{grant, token};
 
@@ -61,9 +61,9 @@ async fn each_principal_is_authorized_according_to_the_table() {
     let admin = operator.enable_auth(false, None).await.unwrap().token;
     for (_, request) in rows() {
         let reads_backup = request.contains("/v1/backups") && request != "GET /v1/backups";
-        let secret_paths = ["/v1/auth/", "/v1/top", "/v1/slow", "/v1/log"];
+        let secret_paths = ["/v1/auth/", "/v1/top", "/v1/slow", "/v1/log", "?settings"];
         let is_secret = secret_paths.iter().any(|path| request.contains(path)) || reads_backup;
-        let expected = if is_secret { '1' } else { '+' };
+        let expected = if is_secret && !request.ends_with("whoami") { '1' } else { '+' };
         assert_eq!(outcome(node, request).await, expected, "before it is closed: {request}");
     }
     operator.enable_auth(true, None).await.unwrap();
@@ -94,6 +94,28 @@ async fn each_principal_is_authorized_according_to_the_table() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     certificates_that_do_not_verify_count_as_none(&cluster, &proxy).await;
+}
+
+/// Each may do what `monitor` may, and a few more requests, none of which changes anything.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_job_and_an_auditor_can_change_nothing() {
+    const MONITOR: usize = 6;
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let operator = cluster.operator();
+    operator.enable_auth(true, None).await.unwrap();
+
+    for (permission, own) in [("backup", "/v1/backups"), ("audit", "GET /v1/auth/")] {
+        grant(&operator, permission, "*", "", &[permission]).await;
+        let secret = operator.create_token(permission, None, None).await.unwrap().token;
+        let base = cluster.node(0).client.base();
+        let client = Client::with_credentials(base, &cluster.ca, Protocol::Http2, &token(secret));
+        for (expected, request) in rows() {
+            let lists_settings = permission == "audit" && request.contains("?settings");
+            let as_monitor = expected.chars().nth(MONITOR).unwrap();
+            let expected = if request.contains(own) || lists_settings { '+' } else { as_monitor };
+            assert_eq!(outcome(&client, request).await, expected, "{permission}: {request}");
+        }
+    }
 }
 
 /// Creates the principals, in the order of the table's columns.

@@ -18,7 +18,7 @@ use api::outcome::Value;
 use api::query::Stats;
 use api::row::Lifetime;
 use api::service::{
-    Ack, Bounds, Call, Collections, Consistency, Count, Counted, Created, Description,
+    Ack, Bounds, Call, Collections, Configured, Consistency, Count, Counted, Created, Description,
     EtcdSnapshot, Found, Get, Kv, Monitor, OutsideId, Page, Range, Reporter, RequestError, Revised,
     Route, Row, Scan, Transacted, Transaction, Write, WriteResult, Written,
 };
@@ -359,6 +359,19 @@ impl Collections for Fake {
         let world = self.world.lock();
         let listed = |name: &String| Ok((name.clone(), world.settings(name)?.layout));
         world.collections.keys().map(listed).collect()
+    }
+
+    async fn list_settings(&self, call: Call) -> Result<Vec<Configured>, RequestError> {
+        self.fault(call).await?;
+        let world = self.world.lock();
+        let configured = |name: &String| {
+            Ok(Configured {
+                name: name.clone(),
+                settings: world.settings(name)?,
+                quota_bytes: None,
+            })
+        };
+        world.collections.keys().map(configured).collect()
     }
 
     async fn collection_settings(

@@ -7,6 +7,7 @@ mod enable;
 mod role;
 mod token;
 mod user;
+mod whoami;
 
 use clap::Subcommand;
 use client::Error;
@@ -37,6 +38,7 @@ pub(super) enum AuthCommand {
     #[command(subcommand)]
     Cert(cert::CertCommand),
     Audit(audit::AuditArgs),
+    Whoami(whoami::WhoamiArgs),
 }
 
 pub(super) async fn run(
@@ -51,6 +53,7 @@ pub(super) async fn run(
         AuthCommand::Token(command) => token::run(client, command, format).await,
         AuthCommand::User(command) => user::run(client, command, format).await.map(Output::from),
         AuthCommand::Cert(command) => cert::run(client, command, format).await.map(Output::from),
+        AuthCommand::Whoami(_) => whoami::run(client, format).await.map(Output::from),
         AuthCommand::Audit(args) => {
             audit::run(client, args, connection.format_or(OutputFormat::Ndjson)).await
         }

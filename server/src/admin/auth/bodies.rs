@@ -1,6 +1,11 @@
 //! The JSON bodies of the requests and responses under `/v1/auth`.
 
-use api::auth::{Binding, Changed, Listed, ListedUser, Named, Role, TokenHash, TokenId};
+use std::collections::BTreeMap;
+
+use api::auth::wire::{Role, Rule};
+use api::auth::{
+    Binding, Changed, Limit, Listed, ListedUser, Named, PasswordHash, TokenHash, TokenId,
+};
 use serde::{Deserialize, Serialize};
 
 /// A request to enable auth, and to create an admin token.
@@ -39,6 +44,42 @@ pub(crate) struct NewToken {
 pub(crate) struct NewBinding {
     /// The role's name.
     pub(super) role: String,
+    /// The common name, which must be the one in the path.
+    pub(super) name: Option<String>,
+    /// Ignored, so that an item of the list can be put back.
+    #[serde(rename = "since_ms")]
+    _since_ms: Option<u64>,
+}
+
+/// Rules and limits to set on a role. Those that are not named stay, unless the role is replaced.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RoleChange"))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct RoleBody {
+    /// The role's name, which must be the one in the path.
+    pub(super) name: Option<String>,
+    /// Each rule replaces the one with the same collection and prefix. A rule without permissions
+    /// removes it.
+    pub(super) rules: Vec<Rule>,
+    /// The limits to set. `None` restores a limit's default.
+    #[cfg_attr(test, schemars(with = "api::wire::schema::Limits"))]
+    pub(super) limits: BTreeMap<Limit, Option<u64>>,
+}
+
+/// The fields to set on a user. A new user needs both a role and a password.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "UserChange"))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UserBody {
+    /// The name of the user's role.
+    pub(super) role: Option<String>,
+    /// The hash of the new password.
+    pub(super) password: Option<PasswordHash>,
+    /// The user's name, which must be the one in the path.
+    pub(super) name: Option<String>,
+    /// Ignored, so that an item of the list can be put back.
+    #[serde(rename = "password_set_ms")]
+    _password_set_ms: Option<u64>,
 }
 
 /// The response to a change of roles, tokens or certificates.
@@ -58,14 +99,14 @@ pub(crate) struct ChangeResponse {
 /// A role with its name.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Role"))]
-pub(crate) struct NamedRole<'a>(pub(super) Named<&'a Role>);
+pub(crate) struct NamedRole(pub(super) Named<Role>);
 
 /// All roles.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct RoleList<'a> {
+pub(crate) struct RoleList {
     /// The roles, ordered by name.
-    pub(super) roles: Vec<NamedRole<'a>>,
+    pub(super) roles: Vec<NamedRole>,
 }
 
 /// All tokens, without their secrets.

@@ -20,6 +20,7 @@ pub(crate) enum RoleCommand {
     #[command(after_help = "Examples:
   rdbctl auth role put app --on users --prefix team1/ --allow read,write
   rdbctl auth role put app --on users --prefix team1/ --allow none    remove that rule
+  rdbctl auth role put app --on 'tenant-*' --allow read               all names with this start
   rdbctl auth role put app --requests-per-second 1000
   rdbctl auth role put ops --on '*' --allow admin                     administer the cluster
   rdbctl auth role put prometheus --allow monitor
@@ -59,7 +60,7 @@ The role anonymous starts with full access. Its first rule replaces that access.
 pub(crate) struct PutRoleArgs {
     /// Role name.
     name: String,
-    /// Collection that the rule applies to, or `*` for all.
+    /// Collection that the rule applies to, the start of names followed by `*`, or `*` for all.
     #[arg(long, value_name = "COLLECTION", requires = "allow")]
     on: Option<String>,
     /// Restrict the rule to keys with this prefix.
@@ -91,6 +92,10 @@ enum Allow {
     Admin,
     /// Read status and metrics.
     Monitor,
+    /// Monitor, and take backups.
+    Backup,
+    /// Monitor, and read the audit log, access control and the settings of collections.
+    Audit,
     /// Grant nothing.
     None,
 }
@@ -132,6 +137,8 @@ fn role_change(args: &PutRoleArgs) -> Result<(RoleChange, bool), CommandError> {
         Allow::Write => Some(Permission::Write),
         Allow::Admin => Some(Permission::Admin),
         Allow::Monitor => Some(Permission::Monitor),
+        Allow::Backup => Some(Permission::Backup),
+        Allow::Audit => Some(Permission::Audit),
         Allow::None => None,
     };
     let wrong = |why: &str| Err(usage(why.to_owned(), "the command's --help has examples"));
@@ -140,8 +147,10 @@ fn role_change(args: &PutRoleArgs) -> Result<(RoleChange, bool), CommandError> {
             return wrong("--allow none cannot be combined with other permissions");
         }
         (Some(collection), _) => Some(collection.clone()),
-        (None, [Allow::Monitor]) => Some(EVERYTHING.to_owned()),
         (None, [] | [Allow::None]) => None,
+        (None, all) if all.iter().filter_map(permission).all(Permission::is_cluster_wide) => {
+            Some(EVERYTHING.to_owned())
+        }
         (None, _) => return wrong("choose a collection with --on, or all of them with --on '*'"),
     };
     let replace = collection.is_none() && !args.allow.is_empty();
@@ -169,8 +178,12 @@ fn role(role: Named<Role>, format: OutputFormat) -> String {
     if format == OutputFormat::Json { format!("{}\n", json!(role)) } else { roles(&[role], format) }
 }
 
-/// Formats one row per rule.
 fn roles(roles: &[Named<Role>], format: OutputFormat) -> String {
+    table(roles).render(format, || objects(roles))
+}
+
+/// Lists one row per rule.
+pub(super) fn table(roles: &[Named<Role>]) -> Table {
     let mut table = Table::new(["ROLE", "ON", "PREFIX", "ALLOW", "LIMITS"]);
     let cell = |text: String| or_dash(Some(text).filter(|text| !text.is_empty()));
     for Named { name, it: Role { rules, limits } } in roles {
@@ -185,5 +198,5 @@ fn roles(roles: &[Named<Role>], format: OutputFormat) -> String {
             table.add([name.clone(), on, prefix, allow, limits.join(",")].map(cell));
         }
     }
-    table.render(format, || objects(roles))
+    table
 }
