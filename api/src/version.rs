@@ -37,6 +37,9 @@ pub const AUTHORS: u32 = 7;
 /// From this version on, a rule may have a pattern, and the permissions `backup` and `audit`.
 pub const TENANT_RULES: u32 = 7;
 
+/// From this version on, the audit log has the acts outside of the meta group.
+pub const REPORTED_ACTS: u32 = 7;
+
 /// The highest version of this release. Use [`latest`], which tests can raise.
 pub const LATEST: u32 = 7;
 

@@ -45,6 +45,7 @@ use api::service::Reporter;
 use node::{Node, Router};
 
 use crate::auth::AuthState;
+use crate::auth::acts::Reports;
 use crate::backup::schedule::Scheduler;
 use crate::backup::schedule::turn::Ticket;
 use crate::backup::spool::Spools;
@@ -62,6 +63,7 @@ pub struct Control {
     node: Arc<Node>,
     router: Arc<Router>,
     auth: AuthState,
+    acts: Reports,
     spools: Arc<Spools>,
     scheduler: OnceLock<Scheduler>,
     ticket: Arc<Ticket>,
@@ -84,6 +86,7 @@ impl Control {
             node,
             router,
             auth: AuthState::default(),
+            acts: Reports::default(),
             spools,
             scheduler: OnceLock::new(),
             ticket: Arc::default(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use api::GroupId;
-use api::auth::audit::{Record, Start};
+use api::auth::audit::{Act, ActOutcome, Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
 use api::cluster::{AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves};
@@ -99,6 +99,10 @@ impl Auth for Control {
 
     fn audit(&self, call: Call, start: Start) -> impl Response<Vec<Record>> {
         crate::auth::admin::read_audit(&self.router, call, start)
+    }
+
+    fn report_act(&self, call: Call, act: Act, outcome: ActOutcome) {
+        self.acts.start(&self.router, &call, act, outcome);
     }
 
     fn enforcement(&self) -> Enforcement {

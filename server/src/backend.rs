@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::GroupId;
 use api::action::Scope;
-use api::auth::audit::{Record, Start};
+use api::auth::audit::{Act, ActOutcome, Record, Start};
 use api::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
 use api::backup::{Backup, BackupId, Spool};
 use api::cluster::{AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves};
@@ -109,6 +109,7 @@ backend! {
         fn has_groups() -> bool;
         fn request_snapshots() -> Result<SnapshotRequested, RequestError>;
         fn enforcement() -> Enforcement;
+        fn report_act(call: Call, act: Act, outcome: ActOutcome);
         fn record_use(token: TokenId);
         fn status() -> Status;
         fn diagnostics() -> Diagnostics;

@@ -1,7 +1,8 @@
-//! The audit log, which records who changed auth, nodes, groups and collections.
+//! The audit log, which records who has administered the cluster.
 //!
 //! A meta command may name its [`Actor`]. The meta group stores such a command in the transaction
-//! that applies it, so each change has exactly one record, whichever nodes fail.
+//! that applies it, so each change has exactly one record, whichever nodes fail. What happens
+//! outside of the meta group is reported to it afterwards, as an [`Act`].
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -9,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Change, wire};
+use crate::activity::LogOverride;
+use crate::backup::BackupId;
 use crate::collection;
 use crate::reshard::{NewGroup, Reshard};
 use crate::topology::{self, State, Topology};
-use crate::{GroupId, MetaOperation};
+use crate::{ClusterId, GroupId, MetaOperation, encode_enum};
 
 /// Where a page of the audit log starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +40,97 @@ pub struct Actor {
     /// The node that received the request.
     pub node: String,
 }
+
+/// An administrative act that does not change the meta group. It is stored as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", tag = "action", content = "detail")]
+pub enum Act {
+    /// Discarded the history of a collection.
+    Compact {
+        /// The collection's name.
+        name: String,
+        /// The oldest revision that remains.
+        revision: u64,
+    },
+    /// The same through etcd's API, whose clients do it every few minutes.
+    EtcdCompact {
+        /// The collection's name.
+        name: String,
+        /// The oldest revision that remains.
+        revision: u64,
+    },
+    /// Started to download an etcd snapshot.
+    EtcdSnapshot {
+        /// The collection's name.
+        name: String,
+        /// The snapshot's revision.
+        revision: u64,
+    },
+    /// Started a bulk load.
+    BeginLoad {
+        /// The collection's name.
+        name: String,
+        /// The revision of the source.
+        revision: u64,
+    },
+    /// Completed a bulk load.
+    FinishLoad {
+        /// The collection's name.
+        name: String,
+        /// The number of rows.
+        rows: u64,
+    },
+    /// Started a backup that was not scheduled.
+    Backup {
+        /// The backup's id.
+        id: BackupId,
+    },
+    /// Created this cluster from a backup.
+    Restore {
+        /// The backup's id.
+        id: BackupId,
+        /// The cluster that was backed up.
+        cluster: ClusterId,
+        /// When the backup was taken, in milliseconds since 1970.
+        taken_ms: u64,
+    },
+    /// Had a node take Raft snapshots.
+    TakeSnapshots,
+    /// Had the leaders spread evenly over the nodes.
+    BalanceLeaders,
+    /// Changed what a node logs.
+    SetLog(LogOverride),
+}
+
+impl Act {
+    /// Returns how long a principal's further acts of this kind get no record, if that is so.
+    pub fn quiet_period(&self) -> Option<Duration> {
+        matches!(self, Self::EtcdCompact { .. }).then_some(Duration::from_secs(3_600))
+    }
+
+    /// Returns the action and the detail of the act's record.
+    pub fn describe(&self, outcome: ActOutcome) -> (String, Value) {
+        let mut fields = json!(self);
+        let mut take = |name| fields.get_mut(name).map(Value::take).unwrap_or_default();
+        let action = take("action").as_str().unwrap_or_default().to_owned();
+        let mut detail = take("detail");
+        if let (ActOutcome::Unknown, Some(detail)) = (outcome, detail.as_object_mut()) {
+            detail.insert("outcome".to_owned(), "unknown".into());
+        }
+        (action, detail)
+    }
+}
+
+/// Whether an [`Act`] has taken effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ActOutcome {
+    /// It has.
+    Done,
+    /// Its request has failed, and it may have.
+    Unknown,
+}
+
+encode_enum!(ActOutcome { 1 => Done, 2 => Unknown });
 
 /// One line of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +157,12 @@ impl Record {
         (operation, group): (&MetaOperation, GroupId),
         topology: &Topology,
     ) -> Self {
+        let time = time_text(time_ms);
         let (action, detail) = match operation {
+            MetaOperation::Report { act, outcome } => {
+                let (action, detail) = act.describe(*outcome);
+                return Self { number, time, actor, action, detail };
+            }
             MetaOperation::CreateCollection { name } => ("create_collection", named(name)),
             MetaOperation::BeginDrop { name } => ("drop_collection", named(name)),
             MetaOperation::Auth(change) => describe_auth(change),
@@ -82,7 +181,7 @@ impl Record {
             }
             _ => INTERNAL,
         };
-        Self { number, time: time_text(time_ms), actor, action: action.to_owned(), detail }
+        Self { number, time, actor, action: action.to_owned(), detail }
     }
 }
 

@@ -10,7 +10,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::auth::{self, audit::Actor};
+use crate::auth;
+use crate::auth::audit::{Act, ActOutcome, Actor};
 use crate::backup::Restore;
 use crate::codec::{Malformed, Reader, put_bytes};
 use crate::command::Header;
@@ -125,6 +126,13 @@ pub enum MetaOperation {
         /// The same, of only the shards of the ordered collections among those drops.
         ordered: u64,
     },
+    /// Adds a record to the audit log, and changes nothing else. Requires cluster version 7.
+    Report {
+        /// What the command's actor has done.
+        act: Act,
+        /// Whether that has taken effect.
+        outcome: ActOutcome,
+    },
 }
 
 /// The tags that [`MetaCommand::grows_state`] looks for.
@@ -145,6 +153,7 @@ encode_enum!(MetaOperation {
     10 => Restore(step),
     OPERATION_COLLECTION => Collection(change),
     12 => ReportVersions { group, config, highest, ordered },
+    13 => Report { act, outcome },
 });
 
 encode_struct!(Member { name, peer, incarnation });
@@ -164,7 +173,15 @@ macro_rules! encode_as_json {
     )*};
 }
 
-encode_as_json!(TopologyChange, Reshard, auth::Change, Restore, collection::CatalogChange, Actor);
+encode_as_json!(
+    TopologyChange,
+    Reshard,
+    auth::Change,
+    Restore,
+    collection::CatalogChange,
+    Actor,
+    Act
+);
 
 /// Precedes [`MetaCommand::wall_ms`]. The length of an actor never starts with this byte.
 const WALL_TIME: u8 = 0xff;
@@ -235,6 +252,15 @@ mod tests {
     use super::*;
     use crate::command::RequestClass;
     use crate::id::{RequestId, ShardId};
+
+    #[test]
+    fn the_bytes_of_a_report_never_change() {
+        let act = Act::Compact { name: "c".to_owned(), revision: 7 };
+        let operation = MetaOperation::Report { act, outcome: ActOutcome::Done };
+        let json = br#"{"action":"compact","detail":{"name":"c","revision":7}}"#;
+        assert_eq!(operation.to_bytes(), [b"\x0d\0\0\0\x37", &json[..], b"\x01"].concat());
+        assert_eq!(MetaOperation::from_bytes(operation.to_bytes()), Ok(operation));
+    }
 
     #[test]
     fn every_meta_command_has_its_known_bytes_and_decodes_to_itself() {

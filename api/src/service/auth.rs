@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Call, Response};
-use crate::auth::audit::{Record, Start};
+use crate::auth::audit::{Act, ActOutcome, Record, Start};
 use crate::auth::{AuthStore, Change, Changed, Enforcement, TokenId};
 
 /// Stores the access control rules that the server authorizes each request against.
@@ -16,6 +16,10 @@ pub trait Auth {
 
     /// Returns a page of audit records, oldest first; an empty one at the end.
     fn audit(&self, call: Call, start: Start) -> impl Response<Vec<Record>>;
+
+    /// Adds the act of a call to the audit log in the background, if the call has an actor. The
+    /// node's log gets a record that cannot be stored.
+    fn report_act(&self, call: Call, act: Act, outcome: ActOutcome);
 
     /// Returns the rules that this node enforces now. It is called for every request, so it must
     /// be cheap.

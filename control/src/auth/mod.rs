@@ -3,13 +3,14 @@
 //! The meta group stores the roles, tokens and certificates, and every node applies its log.
 //! Requests are authorized against the local copy, so data groups keep serving while the meta group
 //! has no majority. The `server` crate does the authorization itself, and `admin` serves the calls
-//! that manage the store.
+//! that manage the store. `acts` reports to the audit log what happens outside of the meta group.
 //!
 //! # Invariants
 //!
 //! * Z1: a node that knows that auth is enabled never acts as if it were disabled, even if its copy
 //!   of the meta group's state is incomplete.
 
+pub(crate) mod acts;
 pub(crate) mod admin;
 
 use std::collections::BTreeSet;

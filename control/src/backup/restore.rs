@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
+use api::auth::audit::{Act, Actor};
 use api::backup::{Extension, Manifest, Restore};
 use api::limits::{CLOCK_TOLERANCE_MS, ENTRY_BYTES_MAX};
 use api::moves::{Cursor, End, MoveOp, Part};
@@ -38,6 +39,7 @@ use state::data::moves::Stage;
 
 use self::sender::{Batch, PartSender};
 use super::{client, leader, unavailable};
+use crate::auth::acts::Report;
 use crate::sharding::lifecycle;
 use crate::{Control, minimum_version};
 use node::Node;
@@ -130,8 +132,22 @@ impl Control {
             }
         }
 
+        if manifest.switch.is_some() {
+            self.report_restore(cluster, manifest).await;
+        }
+
         // This step lets the cluster serve, so all groups must have their shards by now (Y3).
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await
+    }
+
+    /// Makes the restore the first record of the audit log. Its actor is this node.
+    async fn report_restore(&self, cluster: &Cluster, manifest: &Manifest) {
+        let node = self.node.options.name.clone();
+        let actor = Actor { principal: format!("node:{node}"), address: String::new(), node };
+        let Manifest { id, taken_ms, .. } = *manifest;
+        let act = Act::Restore { id, cluster: manifest.cluster, taken_ms };
+        let report = Report::new(actor.into(), act);
+        report.store(&self.router, cluster).await;
     }
 
     /// Waits until the cluster is bootstrapped, for which all its nodes must run this release.

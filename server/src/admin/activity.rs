@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use api::activity::{LOG_OVERRIDE_MAX, LogLevel, LogOverridden, LogOverride, NodeReport, Reports};
-use api::service::{Consistency, PeerReport, Topic};
+use api::auth::audit::{Act, ActOutcome};
+use api::service::{Call, Consistency, PeerReport, Topic};
 use serde::de::DeserializeOwned;
 use tracing::warn;
 
@@ -44,6 +45,7 @@ pub(crate) async fn override_log(mut request: Request<'_>) -> Result<Reply, Http
     request.query(&[])?;
     let body = request.body(body::Kind::Json).await?;
     let principal = authorize(&request.guard)?;
+    let call = request.call()?;
 
     let example = r#"{"level":"debug","slow_request_ms":50,"for_ms":600000}"#;
     let change: LogOverride = json::object(&body, example)?;
@@ -55,6 +57,10 @@ pub(crate) async fn override_log(mut request: Request<'_>) -> Result<Reply, Http
 
     let state = request.state();
     state.activity.settings.set(change);
+
+    let actor = principal.as_deref().filter(|_| state.auth_status().enabled);
+    let call = Call { actor: actor.map(|name| request.guard.actor(name)), ..call };
+    state.service.report_act(call, Act::SetLog(change), ActOutcome::Done);
     if let Some(left_out) = state.overrides_log.pass(Instant::now()) {
         warn!(
             principal,

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use api::auth::audit::{Act, ActOutcome};
 use api::backup::{BackupId, FORMAT, Spool};
 use axum::http::StatusCode;
 
@@ -65,7 +66,8 @@ async fn run(mut request: Request<'_>, action: BackupAction) -> Result<Reply, Ht
     let read = async move {
         let service = &state.service;
         let read = match action {
-            BackupAction::Cut => service.start_backup(call).await.map(|mut backup| {
+            BackupAction::Cut => service.start_backup(call.clone()).await.map(|mut backup| {
+                service.report_act(call, Act::Backup { id: backup.manifest.id }, ActOutcome::Done);
                 backup.recipients.clone_from(&state.options.backup_recipients);
                 Reply::json(&backup)
             }),

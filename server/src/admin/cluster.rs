@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Unavailable;
+use api::auth::audit::{Act, ActOutcome};
 use api::cluster::{AdminOp, AdminRequest, AdminResponse, ClusterSettings, FullOverview};
 use api::service::{Call, Response};
 use axum::http::StatusCode;
@@ -220,7 +221,7 @@ async fn change(
     let draining = request.state().draining.clone();
 
     let executed = async move {
-        let taken = service.administer(call, change.clone(), dry_run).await;
+        let taken = service.administer(call.clone(), change.clone(), dry_run).await;
         let response = taken.map_err(|failure| {
             match (HttpError::from_service(&failure, !dry_run), change.op()) {
                 // The group is in the body, and the path exists.
@@ -232,6 +233,10 @@ async fn change(
         })?;
         if dry_run {
             return Ok(Reply::json(&response));
+        }
+        // All other operations change the meta group, which records them.
+        if *change.op() == AdminOp::BalanceLeaders {
+            service.report_act(call, Act::BalanceLeaders, ActOutcome::Done);
         }
 
         loop {

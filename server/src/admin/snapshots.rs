@@ -4,9 +4,11 @@
 //! permit. Its body is ignored.
 
 use api::Unavailable;
+use api::auth::audit::{Act, ActOutcome};
 use api::service::RequestError;
 use axum::http::StatusCode;
 
+use crate::auth::Need;
 use crate::http::error::HttpError;
 use crate::http::reply::Reply;
 use crate::request::Request;
@@ -14,6 +16,7 @@ use crate::request::Request;
 /// `POST /v1/snapshots`.
 pub(crate) async fn take(request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
+    let call = request.guard.authorize(request.call()?, Need::Admin)?;
     let state = request.state();
     // A stopping node accepts no new work.
     let requested = if state.draining.is_cancelled() {
@@ -22,5 +25,6 @@ pub(crate) async fn take(request: Request<'_>) -> Result<Reply, HttpError> {
         state.service.request_snapshots()
     };
     let requested = requested.map_err(|failure| HttpError::from_service(&failure, false))?;
+    state.service.report_act(call, Act::TakeSnapshots, ActOutcome::Done);
     Ok(Reply::json(&requested).status(StatusCode::ACCEPTED))
 }

@@ -80,7 +80,7 @@ pub(super) async fn compact(
     let revision =
         u64::try_from(request.revision).map_err(|_| Error::new(Code::OutOfRange, COMPACTED))?;
     let compacted = session.run_creating(Access::Write, move |session, call, name| async move {
-        session.guard.compact(call, name, revision).await
+        session.guard.compact_store(call, name, revision).await
     });
     Ok(wire::CompactionResponse { header: session.store.header(compacted.await?.revision) })
 }

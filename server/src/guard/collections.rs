@@ -1,6 +1,8 @@
 //! The calls of a [`Guard`] that manage collections.
 
+use api::Applied;
 use api::auth::Permission;
+use api::auth::audit::{Act, ActOutcome};
 use api::collection::{History, Layout, Settings};
 use api::load::{Load, version_floor};
 use api::service::{
@@ -215,9 +217,31 @@ impl Guard {
         name: String,
         revision: u64,
     ) -> Result<Revised, HttpError> {
+        self.compact_as(Act::Compact { name: name.clone(), revision }, call, name, revision).await
+    }
+
+    /// Like [`Self::compact`], for a store of etcd's API.
+    pub(crate) async fn compact_store(
+        &self,
+        call: Call,
+        name: String,
+        revision: u64,
+    ) -> Result<Revised, HttpError> {
+        let act = Act::EtcdCompact { name: name.clone(), revision };
+        self.compact_as(act, call, name, revision).await
+    }
+
+    async fn compact_as(
+        &self,
+        act: Act,
+        call: Call,
+        name: String,
+        revision: u64,
+    ) -> Result<Revised, HttpError> {
         let _timer = self.trace.call("compact", &name, Keys::Unknown);
         let call = self.maintain(call, &name)?;
-        self.state.service.compact(call, name, revision).await.map_err(write_error)
+        let compacted = self.state.service.compact(call.clone(), name, revision).await;
+        self.reported(call, Some(act), compacted)
     }
 
     /// Does a step of a bulk load, which requires `admin` on the collection.
@@ -238,9 +262,34 @@ impl Guard {
         let _permit = self.allowance.take(|quota| &quota.writes, step.bytes())?;
         self.spend_on_request(step.bytes());
         let rows = if let Load::Rows(rows) = &step { rows.len() as u64 } else { 0 };
-        let loaded = self.state.service.load(call, name, step).await.map_err(write_error)?;
+        let act = match step {
+            Load::Begin { revision } => Some(Act::BeginLoad { name: name.clone(), revision }),
+            Load::Finish { rows, .. } => Some(Act::FinishLoad { name: name.clone(), rows }),
+            Load::Leases(_) | Load::Rows(_) => None,
+        };
+
+        let loaded = self.state.service.load(call.clone(), name, step).await;
+        let loaded = self.reported(call, act, loaded)?;
         self.trace.add_rows(rows);
         Ok(loaded)
+    }
+
+    /// Reports the act of a write to the audit log, unless its `result` says that it has not run.
+    fn reported<T>(
+        &self,
+        call: Call,
+        act: Option<Act>,
+        result: Result<T, RequestError>,
+    ) -> Result<T, HttpError> {
+        let result = result.map_err(write_error);
+        let outcome = match &result {
+            Ok(_) => Some(ActOutcome::Done),
+            Err(error) => (error.applied == Applied::Unknown).then_some(ActOutcome::Unknown),
+        };
+        if let Some((act, outcome)) = act.zip(outcome) {
+            self.state.service.report_act(call, act, outcome);
+        }
+        result
     }
 
     /// Collections share their counters, so a load that runs far ahead affects all of them.

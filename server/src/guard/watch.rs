@@ -9,6 +9,7 @@ use std::task::{Poll, ready};
 
 use api::Unavailable;
 use api::auth::Permission;
+use api::auth::audit::{Act, ActOutcome};
 use api::row::KeyRange;
 use api::service::{
     Call, Consistency, EtcdSnapshot, Holder, LockName, RequestError, Row, WatchMessage,
@@ -145,8 +146,12 @@ impl Guard {
         let _timer = self.trace.call("snapshot", &name, Keys::Unknown);
         let subscription = self.subscribe(&name, KeyRange::default())?;
         let permit = self.allowance.take(|quota| &quota.snapshots, 1)?;
-        let EtcdSnapshot { revision, file_bytes, blobs } =
-            self.state.service.etcd_snapshot(self.charged(call), name).await.map_err(read_error)?;
+        let call = self.checked(call, |_| Ok(()))?;
+
+        let started = self.state.service.etcd_snapshot(call.clone(), name.clone()).await;
+        let EtcdSnapshot { revision, file_bytes, blobs } = started.map_err(read_error)?;
+        self.state.service.report_act(call, Act::EtcdSnapshot { name, revision }, ActOutcome::Done);
+
         let blobs = subscription.guard(blobs, move |blob| {
             let _held = &permit;
             Cost { bytes: blob.len(), events: 0 }

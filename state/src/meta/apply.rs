@@ -61,6 +61,7 @@ pub(super) fn is_blocked(state: &MetaState, operation: &MetaOperation) -> bool {
         | MetaOperation::AckFence { .. }
         | MetaOperation::AckSwept { .. }
         | MetaOperation::ReportVersions { .. }
+        | MetaOperation::Report { .. }
         | MetaOperation::IndexValues { .. }
         | MetaOperation::Change(_)
         | MetaOperation::Reshard(_)
@@ -93,6 +94,7 @@ pub(super) fn run(state: &mut MetaState, operation: &MetaOperation, now_ms: u64)
             versions.record(*group, *config, *highest, *ordered);
             Step { changes: vec![MetaChange::Sharding], ..bare(Verdict::Done) }
         }
+        MetaOperation::Report { .. } => bare(Verdict::Done),
         MetaOperation::IndexValues { collection } => index_values(state, *collection),
         MetaOperation::Change(change) => change_topology(state, change),
         MetaOperation::Auth(change) => change_auth(state, change, now_ms),

@@ -1,14 +1,17 @@
-//! The audit log: the most recent commands that changed the state and named their actor.
+//! The audit log: the most recent commands that named their actor, and changed the state or
+//! reported an act.
 //!
 //! `11 | number:8` -> `last group:4 | command`. The group is the highest group id after the
 //! command. If the command created a group, this is its id.
 
+use std::mem::discriminant;
 use std::ops::Bound;
+use std::time::Duration;
 
-use api::auth::audit::{Record, Start};
+use api::auth::audit::{Act, Record, Start};
 use api::limits::RANGE_BYTES_MAX;
 use api::topology::Topology;
-use api::{GroupId, MetaCommand};
+use api::{GroupId, MetaCommand, MetaOperation};
 use bytes::Bytes;
 use disk::Fault;
 use disk::fault::OrFault;
@@ -53,6 +56,35 @@ pub(super) fn record(
     tables.meta.delete(txn, &oldest).map(drop).or_fault("trim audit", path)
 }
 
+/// Whether the command's principal has a record of such an act within its quiet period.
+pub(super) fn is_repeated(
+    tables: &Tables,
+    txn: &RoTxn<'_>,
+    command: &MetaCommand,
+    act: &Act,
+) -> Result<bool, Fault> {
+    let (Some(period), Some(actor)) = (act.quiet_period(), &command.actor) else {
+        return Ok(false);
+    };
+
+    let path = tables.path();
+    for number in (1..=last_number(tables, txn)?).rev() {
+        let key = key(number);
+        let Some(value) = tables.meta.get(txn, &key).or_fault("read audit", path)? else { break };
+        let (_, earlier) = open(&key, value).ok_or_else(|| seal::broken(&key, path))?;
+        if Duration::from_millis(command.time_ms().saturating_sub(earlier.time_ms())) >= period {
+            break;
+        }
+
+        let MetaOperation::Report { act: earlier_act, .. } = &earlier.operation else { continue };
+        let is_same_principal = earlier.actor.is_some_and(|it| it.principal == actor.principal);
+        if is_same_principal && discriminant(earlier_act) == discriminant(act) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 impl View {
     /// Returns one page of the meta group's audit records.
     pub fn audit(&self, start: Start, topology: &Topology) -> Result<Vec<Record>, Fault> {
@@ -79,8 +111,13 @@ impl View {
 }
 
 fn read(key: &[u8], value: &[u8], topology: &Topology) -> Option<Record> {
+    let (group, command) = open(key, value)?;
+    let what = (&command.operation, group);
+    Some(Record::new((number(key)?, command.time_ms()), command.actor?, what, topology))
+}
+
+fn open(key: &[u8], value: &[u8]) -> Option<(GroupId, MetaCommand)> {
     let (group, encoded) = seal::open(key, value)?.split_first_chunk()?;
     let command = MetaCommand::decode(Bytes::copy_from_slice(encoded)).ok()?;
-    let what = (&command.operation, GroupId(u32::from_be_bytes(*group)));
-    Some(Record::new((number(key)?, command.time_ms()), command.actor?, what, topology))
+    Some((GroupId(u32::from_be_bytes(*group)), command))
 }

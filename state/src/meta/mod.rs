@@ -33,7 +33,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 
 use api::limits::{AUDIT_RECORDS_KEPT, MAP_CHANGES_KEPT};
-use api::{CommandResult, MetaCommand};
+use api::{CommandResult, MetaCommand, MetaOperation};
 use disk::Fault;
 use tokio::sync::watch;
 
@@ -95,7 +95,11 @@ impl MetaMachine {
         }
         rows::write(tables, txn, &self.state, &changes)?;
 
-        if actor.is_some() && !changes.is_empty() {
+        let is_audited = match operation {
+            MetaOperation::Report { act, .. } => !audit::is_repeated(tables, txn, command, act)?,
+            _ => !changes.is_empty(),
+        };
+        if actor.is_some() && is_audited {
             audit::record(tables, txn, command, &self.state, self.records_kept)?;
         }
         Ok(dedup.record(header, outcome))

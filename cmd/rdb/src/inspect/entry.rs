@@ -113,6 +113,10 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
                 let (action, detail) = api::auth::audit::describe_auth(&change);
                 format!("auth: {action} {detail}")
             }
+            MetaOperation::Report { act, outcome } => {
+                let (action, detail) = act.describe(outcome);
+                format!("audit: {action} {detail}")
+            }
             MetaOperation::Restore(Restore::Begin(id)) => format!("begin restoring backup {id}"),
             MetaOperation::Restore(Restore::Finish(_)) => "finish the restore".to_owned(),
             MetaOperation::Restore(Restore::Jump(version)) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use api::auth::audit::{Record, Start};
+use api::auth::audit::{Act, ActOutcome, Record, Start};
 use api::auth::{self, AuthStore, Changed, Enforcement, TokenId};
 use api::cluster::{
     AdminOp, AdminRequest, AdminResponse, FinishedUpgrade, Map, Moves, Overview, Plan,
@@ -147,6 +147,14 @@ impl Auth for Fake {
             .take(2)
             .cloned()
             .collect())
+    }
+
+    fn report_act(&self, call: Call, act: Act, outcome: ActOutcome) {
+        let Some(actor) = call.actor.map(Arc::unwrap_or_clone) else { return };
+        let mut audit = self.audit.lock();
+        let when = (audit.len() as u64 + 1, 0);
+        let operation = MetaOperation::Report { act, outcome };
+        audit.push(Record::new(when, actor, (&operation, GroupId(0)), &<_>::default()));
     }
 
     fn enforcement(&self) -> Enforcement {

@@ -12,7 +12,7 @@ use crate::flags::OutputFormat;
 use crate::output::{self, Output};
 use crate::table::Table;
 
-/// Print the audit log of changes to access control, nodes, groups and collections, as JSON lines.
+/// Print the audit log of administrative acts, as JSON lines.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl auth audit
