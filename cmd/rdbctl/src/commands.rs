@@ -6,6 +6,7 @@
 //! help text. `run` returns an [`Output`], which is printed when the command has succeeded. A
 //! command that streams prints through `output::text` as it goes, and ends on `signals::interrupt`.
 
+mod apply;
 mod auth;
 mod backup;
 mod backups;
@@ -141,6 +142,7 @@ enum Command {
     Undo(undo::UndoArgs),
     #[command(subcommand)]
     Auth(auth::AuthCommand),
+    Apply(apply::ApplyArgs),
     Completion(completion::CompletionArgs),
     Man(man::ManArgs),
     Version(version::VersionArgs),
@@ -197,6 +199,7 @@ impl Cli {
             Command::History(args) => block_on(history::run(&context.discover().global, &args)),
             Command::Undo(args) => block_on(undo::run(&context.discover().global, &args)),
             Command::Auth(command) => block_on(auth::run(&context.connect()?, &command)),
+            Command::Apply(args) => block_on(apply::run(&context.connect()?, &args)),
             Command::Completion(args) => Ok(completion::run(&args)),
             Command::Man(args) => man::run(&args),
             Command::Version(_) => Ok(version::run(&context)),

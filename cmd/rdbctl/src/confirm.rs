@@ -22,6 +22,18 @@ pub(crate) async fn confirm_warning(warning: String, name: &str) -> Result<(), C
     answer.map_err(|error| failed(&error.to_string(), "--yes skips the confirmation"))?
 }
 
+/// Succeeds if the user answers `question` with yes, or if there is no terminal to ask on.
+pub(crate) async fn ask_on_terminal(question: &'static str) -> Result<(), CommandError> {
+    if !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let answer = blocking(move || Ok(prompt(&format!("{question} [y/N] ")))).await;
+    if answer.is_ok_and(|line| ["y", "yes"].contains(&&*line.trim().to_lowercase())) {
+        return Ok(());
+    }
+    Err(failed("not confirmed; nothing changed", "--yes skips the confirmation"))
+}
+
 /// Prompts on the terminal and reads one line. A read error counts as an empty line.
 fn prompt(text: &str) -> String {
     output::prompt(text);

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ("List and watch rows", &["scan", "list", "find", "count", "watch"]),
     ("Repair mistakes", &["history", "undo"]),
     ("Coordinate processes", &["lease", "lock", "locks", "elect"]),
-    ("Manage collections and access", &["collections", "auth"]),
+    ("Manage collections and access", &["collections", "auth", "apply"]),
     ("Back up and migrate", &["backup", "backups", "export", "import"]),
     ("Inspect the cluster", &["status", "health", "wait", "map", "moves", "inspect-key", "bench"]),
     ("Diagnose load and disk use", &["top", "slow", "du", "log-level", "debug"]),

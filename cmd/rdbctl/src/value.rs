@@ -1,6 +1,8 @@
 //! Parsers for flag values that several commands share.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::entry::millis;
 
 /// The word that selects this choice on the command line.
 pub(crate) fn name(choice: impl clap::ValueEnum) -> String {
@@ -22,6 +24,20 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         Some(duration) => Ok(duration),
         None => Err("expected a duration such as 250ms, 1.5s, 2m, 1h30m or 30d".to_owned()),
     }
+}
+
+/// Parses the first instant of a period into milliseconds since 1970: a time, or an age.
+pub(crate) fn since(text: &str) -> Result<u64, String> {
+    let is_whole_second = !text.contains('.') && cli::duration::parse(text).is_none();
+    until(text).map(|ms| if is_whole_second { ms - ms % 1_000 } else { ms })
+}
+
+/// Like [`since`], for the last instant. A time without a fraction includes all of its second.
+pub(crate) fn until(text: &str) -> Result<u64, String> {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let ago = cli::duration::parse(text).map(|age| millis(now.saturating_sub(age)));
+    ago.or_else(|| archive::parse_time(text).ok())
+        .ok_or_else(|| "expected an age such as 2h, or a time such as 2027-01-05T10:00:00Z".into())
 }
 
 #[cfg(test)]

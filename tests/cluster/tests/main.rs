@@ -6,7 +6,11 @@
 #[cfg(test)]
 mod access;
 #[cfg(test)]
+mod apply;
+#[cfg(test)]
 mod auth;
+#[cfg(test)]
+mod authors;
 #[cfg(test)]
 mod backup;
 #[cfg(test)]

@@ -4,113 +4,103 @@
 //! long as the one before. A role that may read only the prefix cannot learn where the history
 //! starts, and so searches for that, and reads all of it as one window.
 
+mod listing;
+
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use api::auth::audit::time_text;
-use bytes::Bytes;
 use clap::Args;
 use cli::progress::Progress;
-use client::watch::{Cause, Event, Options};
+use client::watch::{Event, Options};
 use client::{Client, Error, Keys};
-use serde_json::Value;
 
+use self::listing::Revision;
 use crate::changes::{Changes, current_revision, history_error, require_ordered, required};
 use crate::context::Connection;
-use crate::entry;
 use crate::error::CommandError;
-use crate::flags::{GlobalFlags, OutputFormat};
+use crate::flags::GlobalFlags;
 use crate::output::{self, Output};
 use crate::selection::PrefixArgs;
-use crate::table::{Table, or_dash};
+use crate::value;
 
 /// List the last revisions of an ordered collection, newest first.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl history jobs
+  rdbctl history flags --key dark-mode --since 12h
   rdbctl history etcd --prefix /registry/configmaps/
-  rdbctl history jobs --limit 1000 -o ndjson
+  rdbctl history jobs --author token:web --limit 1000 -o ndjson
 
 Each line counts the rows that a revision put, that a client deleted, and that ended with their TTL
-or lease, and shows the first of their keys. All formats but plain also have the time.
+or lease, and shows the first of their keys. All formats but plain also have the time and author.
+With --key, each line is a change of that key, with its time, author and value.
 `rdbctl watch --revision` prints every change, and `rdbctl undo` reverts revisions.")]
 pub(super) struct HistoryArgs {
     /// Collection name.
     collection: String,
     #[command(flatten)]
     prefix: PrefixArgs,
+    /// List the changes of this one key, with their values.
+    #[arg(long, conflicts_with_all = ["prefix", "prefix_flag"])]
+    key: Option<OsString>,
+    /// List only revisions from this time on: an age such as 2h, or 2027-01-05T10:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = value::since)]
+    since: Option<u64>,
+    /// List only the revisions of this principal, such as token:web.
+    #[arg(long, value_name = "PRINCIPAL")]
+    author: Option<String>,
     /// Maximum number of revisions.
     #[arg(long, value_name = "NUMBER", default_value = "20")]
     limit: NonZeroUsize,
 }
 
-/// What one revision did to the selected keys.
-#[derive(Default)]
-struct RevisionSummary {
-    time_ms: Option<u64>,
-    puts: u64,
-    deletes: u64,
-    expired: u64,
-    first_key: Bytes,
-}
-
-/// The search for the newest revisions that changed a key with the prefix.
+/// The search for the newest revisions that changed one of the keys.
 struct Search<'a> {
     client: &'a Client,
     args: &'a HistoryArgs,
-    prefix: Vec<u8>,
+    keys: Keys,
     timeout: Duration,
-    wants_times: bool,
     progress: Progress,
-    found: BTreeMap<u64, RevisionSummary>,
+    found: BTreeMap<u64, Revision>,
+    /// Whether a change from before `--since` was read, so that no older one is wanted.
+    has_passed_since: bool,
 }
 
 pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Output, CommandError> {
+    let keys = match &args.key {
+        Some(key) => Keys::key(args.prefix.escape.key(key)?),
+        None => Keys::prefix(args.prefix.decode()?),
+    };
     let connection = Connection::new(global)?;
-    // Scripts rely on the columns of plain output.
-    let has_time_column = connection.format() != OutputFormat::Plain;
     let mut search = Search {
         client: &connection.client,
         args,
-        prefix: args.prefix.decode()?,
+        keys,
         timeout: global.timeout,
-        wants_times: has_time_column,
         progress: output::progress(connection.verbosity),
         found: BTreeMap::new(),
+        has_passed_since: false,
     };
     require_ordered(search.client, &args.collection).await?;
     let oldest = search.run().await.map_err(history_error)?;
 
-    let header = ["REVISION", "PUTS", "DELETES", "EXPIRED"].into_iter();
-    let mut table = Table::new(header.chain(has_time_column.then_some("TIME")).chain(["KEY"]));
-    let mut objects = Vec::new();
-    for (revision, summary) in search.found.iter().rev() {
-        let numbers = [
-            ("revision", *revision),
-            ("puts", summary.puts),
-            ("deletes", summary.deletes),
-            ("expired", summary.expired),
-        ];
-        let cells = numbers.map(|(_, number)| Bytes::from(number.to_string()));
-        let time = has_time_column.then(|| Bytes::from(or_dash(summary.time_ms.map(time_text))));
-        table.add_bytes(cells.iter().chain(&time).chain([&summary.first_key]));
-        let mut object = entry::fields(&[("key", &summary.first_key[..])]);
-        object.extend(numbers.map(|(name, number)| (name.to_owned(), Value::from(number))));
-        object.insert("time_ms".to_owned(), summary.time_ms.into());
-        objects.push(Value::from(object));
-    }
+    let newest_first = search.found.values().rev();
+    let text = match args.key {
+        Some(_) => listing::changes(newest_first, connection.format()),
+        None => listing::revisions(newest_first, connection.format()),
+    };
     let note = oldest.map(|oldest| format!("note: the history starts after revision {oldest}"));
-    Ok(Output { note, ..table.render(connection.format(), || objects).into() })
+    Ok(Output { note, ..text.into() })
 }
 
 impl Search<'_> {
-    /// Returns the oldest revision if the history ended before the limit was reached.
+    /// Returns the oldest revision if the history ended before the search did.
     async fn run(&mut self) -> Result<Option<u64>, Error> {
         let name = &self.args.collection;
-        let limit = self.args.limit.get();
         let described = match self.client.collection(name).await {
-            Err(Error::Rejected { status: 401 | 403, .. }) if !self.prefix.is_empty() => {
+            Err(Error::Rejected { status: 401 | 403, .. }) => {
                 return Box::pin(self.run_within_prefix()).await;
             }
             described => described?,
@@ -118,8 +108,8 @@ impl Search<'_> {
 
         let mut oldest = required(described.oldest_revision)?;
         let mut end = required(described.revision)?;
-        let mut length = limit as u64;
-        while self.found.len() < limit {
+        let mut length = self.args.limit.get() as u64;
+        while !self.is_complete() {
             if end <= oldest {
                 return Ok(Some(oldest));
             }
@@ -132,6 +122,7 @@ impl Search<'_> {
                 // A full history is trimmed all the time.
                 Err(error) if error.code() == Some("compacted") => {
                     self.found.retain(|revision, _| *revision > end);
+                    self.has_passed_since = false;
                     oldest = required(self.client.collection(name).await?.oldest_revision)?;
                     if oldest <= start {
                         return Err(error);
@@ -146,7 +137,7 @@ impl Search<'_> {
     /// Like [`Self::run`], for a role that may not ask for the collection's oldest revision.
     async fn run_within_prefix(&mut self) -> Result<Option<u64>, Error> {
         let name = &self.args.collection;
-        let keys = Keys::prefix(&self.prefix);
+        let keys = self.keys.clone();
         // A list leaves out what the role may not read, but a watch says so.
         self.client.watch(name, Options::new(keys.clone())).await.map(drop)?;
         let end = current_revision(self.client, name, &keys).await?;
@@ -169,25 +160,25 @@ impl Search<'_> {
                 return Err(error);
             }
             self.found.clear();
+            self.has_passed_since = false;
             start += (end - start).div_ceil(16);
         }
-        Ok((self.found.len() < self.args.limit.get()).then_some(start))
+        Ok((!self.is_complete()).then_some(start))
+    }
+
+    fn is_complete(&self) -> bool {
+        self.has_passed_since || self.found.len() >= self.args.limit.get()
     }
 
     /// Adds the revisions after `start`, up to and including `end`.
     async fn read_window(&mut self, start: u64, end: u64) -> Result<(), Error> {
         let name = &self.args.collection;
-        let keys = Keys::prefix(&self.prefix);
-        let options =
-            if self.wants_times { Options::new(keys).times() } else { Options::new(keys) };
+        let options = Options::new(self.keys.clone()).times().authors();
         let mut changes = Changes::open(self.client, name, options, start, self.timeout).await?;
         while let Some(events) = changes.next_until(end).await? {
-            for event in &events {
-                let revision = event.row.version;
-                if revision <= end {
-                    self.found.entry(revision).or_default().add(event);
-                }
-                self.progress.count(|| format!("reading revision {revision}"));
+            for event in events.iter().filter(|event| event.row.version <= end) {
+                self.add(event);
+                self.progress.count(|| format!("reading revision {}", event.row.version));
             }
             while self.found.len() > self.args.limit.get() {
                 self.found.pop_first();
@@ -195,18 +186,14 @@ impl Search<'_> {
         }
         Ok(())
     }
-}
 
-impl RevisionSummary {
     fn add(&mut self, event: &Event) {
-        self.time_ms = event.time_ms();
-        match event.cause {
-            None => self.puts += 1,
-            Some(Cause::Client) => self.deletes += 1,
-            Some(_) => self.expired += 1,
-        }
-        if self.first_key.is_empty() {
-            self.first_key = event.row.key.clone();
+        if event.time_ms() < self.args.since {
+            self.has_passed_since = true;
+        } else if self.args.author.is_none() || self.args.author == event.author {
+            let keeps_value = self.args.key.is_some();
+            let revision = self.found.entry(event.row.version);
+            revision.or_insert_with(|| Revision::new(event, keeps_value)).count(event);
         }
     }
 }

@@ -15,6 +15,7 @@
 mod batch;
 mod keys;
 mod leftovers;
+mod period;
 mod plan;
 mod size;
 mod spool;
@@ -23,7 +24,6 @@ mod tests;
 mod units;
 
 use std::io;
-use std::ops::RangeInclusive;
 
 use clap::Args;
 use cli::progress::Progress;
@@ -35,9 +35,7 @@ use crate::changes::{Changes, current_revision, history_error, require_ordered};
 use crate::confirm::confirm_warning;
 use crate::connect::connect;
 use crate::counts::render_counts;
-use crate::error::{
-    CommandError, RequestKind, failed, nothing_written, read_error, usage, with_state,
-};
+use crate::error::{CommandError, RequestKind, failed, nothing_written, read_error, with_state};
 use crate::exit::Exit;
 use crate::flags::GlobalFlags;
 use crate::output::{self, Output};
@@ -45,6 +43,7 @@ use crate::selection::PrefixArgs;
 use crate::signals::until_interrupted;
 use batch::{Batch, Step};
 use keys::{KeyId, UndoOutcome};
+use period::{PeriodArgs, Timeline};
 use plan::{Scope, UndoPlan};
 
 const HIDDEN_KEYS: &str = "warning: your role cannot see whether these revisions also changed keys \
@@ -55,6 +54,7 @@ const HIDDEN_KEYS: &str = "warning: your role cannot see whether these revisions
 #[command(after_help = "Examples:
   rdbctl undo jobs --revision 812 --dry-run
   rdbctl undo jobs --revision 812-815
+  rdbctl undo jobs --since 10m
   rdbctl undo etcd --revision 90417 --prefix /registry/configmaps/ --yes
 
 `rdbctl history` lists the revisions. Each key that they changed gets its earlier value back, or is
@@ -68,9 +68,8 @@ is interrupted, run it again.")]
 pub(super) struct UndoArgs {
     /// Collection name.
     collection: String,
-    /// The revision to revert, or an inclusive range of them.
-    #[arg(long, alias = "rev", value_name = "FIRST[-LAST]", value_parser = parse_revisions)]
-    revision: RangeInclusive<u64>,
+    #[command(flatten)]
+    period: PeriodArgs,
     #[command(flatten)]
     prefix: PrefixArgs,
     /// Revert the keys of a transaction even if some of its other keys cannot be reverted.
@@ -89,6 +88,7 @@ struct Undo<'a> {
     client: Client,
     args: &'a UndoArgs,
     keys: Keys,
+    first_revision: u64,
     changes: Changes,
     plan: UndoPlan,
     progress: Progress,
@@ -113,7 +113,7 @@ pub(super) async fn run(global: &GlobalFlags, args: &UndoArgs) -> Result<Output,
     }
 
     let counts = UndoOutcome::NAMES.map(|(outcome, name)| (name, undo.plan.count(outcome)));
-    let exit = leftovers::explain(&mut undo.plan, *args.revision.start(), &mut undo.progress);
+    let exit = leftovers::explain(&mut undo.plan, undo.first_revision, &mut undo.progress);
     Ok(Output { exit, ..render_counts(&counts, args.dry_run, global.output) })
 }
 
@@ -127,15 +127,11 @@ impl<'a> Undo<'a> {
         let value_bytes_max = client.limits().await.map_err(read_error)?.value_bytes_max;
 
         let current = current_revision(&client, name, &keys).await.map_err(history_error)?;
-        let last_revision = *args.revision.end();
-        if last_revision > current {
-            let message =
-                format!("revision {last_revision} does not exist; the newest is {current}");
-            return Err(usage(message, "`rdbctl history COLLECTION` lists the revisions"));
-        }
+        let timeline = Timeline { client: &client, name, keys: &keys, timeout: global.timeout };
+        let (first_revision, last_revision) = args.period.resolve(timeline, current).await?;
 
         // Only the other keys show whether the prefix cuts through a transaction.
-        let before = args.revision.start() - 1;
+        let before = first_revision - 1;
         let open = |keys| {
             Changes::open(&client, name, Options::new(keys).previous(), before, global.timeout)
         };
@@ -160,7 +156,7 @@ impl<'a> Undo<'a> {
                 progress.count(|| format!("reading revision {} of {current}", event.row.version));
             }
         }
-        Ok(Self { client, args, keys, changes, plan, progress })
+        Ok(Self { client, args, keys, first_revision, changes, plan, progress })
     }
 
     /// Says what is not atomic, and asks for confirmation if there is something to write.
@@ -256,12 +252,4 @@ impl<'a> Undo<'a> {
 fn spool_error(error: io::Error) -> CommandError {
     let message = format!("cannot keep the old rows in a temporary file: {error}");
     failed(&message, "set TMPDIR to a directory with enough free space")
-}
-
-fn parse_revisions(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    match (first.parse::<u64>(), last.parse::<u64>()) {
-        (Ok(first), Ok(last)) if (1..=last).contains(&first) => Ok(first..=last),
-        _ => Err("expected a revision such as 812, or a rising range such as 812-815".to_owned()),
-    }
 }

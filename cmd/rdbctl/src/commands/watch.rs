@@ -44,6 +44,9 @@ pub(super) struct WatchArgs {
     /// Include the previous row in each event of the JSON output.
     #[arg(long, alias = "prev-kv")]
     previous: bool,
+    /// Include the principal that made each change, as the last field of a line.
+    #[arg(long)]
+    authors: bool,
     #[command(flatten)]
     escape: EscapeFlag,
 }
@@ -63,6 +66,9 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
     }
     if args.previous {
         options = options.previous();
+    }
+    if args.authors {
+        options = options.authors();
     }
 
     // The lookup comes first, because the watch turns the history on.
@@ -86,7 +92,9 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
         stalled.clone_from(&batch.stalled);
 
         match connection.format() {
-            OutputFormat::Table | OutputFormat::Plain => batch.events.iter().map(line).collect(),
+            OutputFormat::Table | OutputFormat::Plain => {
+                batch.events.iter().map(|event| line(event, args.authors)).collect()
+            }
             OutputFormat::Json | OutputFormat::Ndjson => {
                 let events: Vec<_> = batch.events.iter().map(object).collect();
                 let message = json!({"cursor": batch.cursor, "events": events, "stalled": stalled});
@@ -97,13 +105,17 @@ pub(super) async fn run(connection: &Connection, args: &WatchArgs) -> Result<Out
     .await
 }
 
-fn line(event: &Event) -> String {
+fn line(event: &Event, has_author: bool) -> String {
     let Event { kind, row, cause, .. } = event;
     let detail = cause.map_or(&*row.value, |cause| cause.name().as_bytes());
-    plain_line(&[kind.name().as_bytes(), row.version.to_string().as_bytes(), &row.key, detail])
+    let version = row.version.to_string();
+    let mut fields = vec![kind.name().as_bytes(), version.as_bytes(), &row.key, detail];
+    fields.extend(has_author.then(|| event.author.as_deref().unwrap_or("-").as_bytes()));
+    plain_line(&fields)
 }
 
-fn object(event: &Event) -> Value {
+/// Converts an event to JSON, with the fields of the REST API.
+pub(super) fn object(event: &Event) -> Value {
     let mut object = entry::object(&event.row);
     object.insert("type".to_owned(), event.kind.name().into());
     if let Some(cause) = event.cause {
@@ -113,6 +125,8 @@ fn object(event: &Event) -> Value {
     if let Some(previous) = &event.previous {
         object.insert("previous".to_owned(), entry::object(previous).into());
     }
+    object.extend(event.time_ms().map(|time_ms| ("time_ms".to_owned(), time_ms.into())));
+    object.extend(event.author.clone().map(|author| ("author".to_owned(), author.into())));
     object.into()
 }
 
@@ -128,9 +142,12 @@ mod tests {
                           "cause": "ttl", "previous": previous});
         let event: Event = serde_json::from_value(wire.clone()).unwrap();
         assert_eq!(object(&event), wire);
-        assert_eq!(line(&event), "delete\t2\ta\\n\tttl\n");
+        assert_eq!(line(&event, true), "delete\t2\ta\\n\tttl\t-\n");
         let wire = json!({"type": "put", "key": "/g==", "value": "AP8=", "encoding": "base64",
                           "version": 3});
-        assert_eq!(line(&serde_json::from_value(wire).unwrap()), "put\t3\t\\xfe\t\\u{0}\\xff\n");
+        assert_eq!(
+            line(&serde_json::from_value(wire).unwrap(), false),
+            "put\t3\t\\xfe\t\\u{0}\\xff\n"
+        );
     }
 }

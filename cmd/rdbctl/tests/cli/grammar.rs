@@ -54,6 +54,7 @@ const COMMANDS: &[&str] = &[
     "history",
     "undo",
     "auth",
+    "apply",
     "completion",
     "man",
     "version",

@@ -21,6 +21,7 @@ use super::{
     AS_OPERATOR, PROGRESS_MAX, READY_MAX, SIZE, cluster_of, has_voters, several_of_everything,
     start_with,
 };
+use crate::auth::grant;
 use crate::backup::coordination::ok;
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -210,6 +211,47 @@ async fn roll(cluster: &mut Cluster, program: &Path, load: &Workload, killed: us
         cluster.wait_led().await;
     }
     several_of_everything(cluster.node(killed), killed).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_star_stays_literal_and_patterns_and_authors_wait_for_the_end_of_the_upgrade() {
+    let mut cluster = cluster_of(V0_6, 3).await;
+    let operator = cluster.operator();
+    let admin = operator.enable_auth(false, None).await.unwrap().token;
+    grant(&operator, "old", "t-*", "", &["write"]).await;
+    let old = operator.create_token("old", None, None).await.unwrap().token;
+
+    upgrade(&mut cluster, 0).await;
+    let rdbctl = |cluster: &Cluster, token: &str, line: &str| {
+        let base = cluster.node(0).client.base();
+        cluster.shell(&format!("RDBCTL_TOKEN={token} rdbctl -e {base} --timeout 60s {line}"))
+    };
+    let pattern = "auth role put new --on 't-*' --allow write";
+    assert_ne!(rdbctl(&cluster, &admin, pattern).code, Some(0));
+    rdbctl(&cluster, &admin, "collections create c --ordered").ok();
+    rdbctl(&cluster, &admin, "put c k before").ok();
+
+    for index in [1, 2] {
+        upgrade(&mut cluster, index).await;
+    }
+    cluster.rdbctl_eventually("cluster finish-upgrade").await;
+    rdbctl(&cluster, &admin, pattern).ok();
+    rdbctl(&cluster, &admin, "put c k after").ok();
+    let authors = rdbctl(&cluster, &admin, "history c --key k -o plain | cut -f3").ok();
+    assert_eq!(authors, "token:admin\n-\n");
+
+    rdbctl(&cluster, &admin, "apply --print > access.toml").ok();
+    rdbctl(&cluster, &admin, "auth role put old --allow none").ok();
+    rdbctl(&cluster, &admin, "apply access.toml").ok();
+    let backup = tempfile::tempdir().unwrap();
+    let backup = backup.path().join("b.backup");
+    rdbctl(&cluster, &admin, &format!("backup {}", backup.display())).ok();
+    drop(cluster);
+
+    let restored = Cluster::start_with(Options::default().nodes(1).restored(&backup, &[])).await;
+    rdbctl(&restored, &old, "put 't-*' k v").ok();
+    rdbctl(&restored, &old, "put t-1 k v").fails(7, "lacks `write`");
+    assert!(rdbctl(&restored, &admin, "auth audit").ok().contains(r#""action":"restore""#));
 }
 
 async fn assert_releases(cluster: &Cluster, expected: &str) {

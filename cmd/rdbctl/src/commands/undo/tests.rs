@@ -7,6 +7,7 @@ use client::txn::{Compare, Relation};
 use client::watch::Event;
 use serde_json::{Value, json};
 
+use super::period::parse_revisions;
 use super::spool::{OldRow, RowSpool};
 use super::*;
 
@@ -233,9 +234,10 @@ fn the_spool_returns_exact_rows_and_lets_ttls_run() {
 
 #[test]
 fn revisions_are_one_number_or_a_rising_range() {
-    assert_eq!(parse_revisions("7"), Ok(7..=7));
-    assert_eq!(parse_revisions("7-9"), Ok(7..=9));
-    for invalid in ["", "0", "0-3", "9-7", "7-", "-7", "1-2-3", "7..9"] {
+    assert_eq!(parse_revisions("7"), Ok((7, Some(7))));
+    assert_eq!(parse_revisions("7-9"), Ok((7, Some(9))));
+    assert_eq!(parse_revisions("7-"), Ok((7, None)));
+    for invalid in ["", "0", "0-3", "9-7", "-7", "1-2-3", "7..9"] {
         assert!(parse_revisions(invalid).is_err(), "{invalid}");
     }
 }
