@@ -1,7 +1,7 @@
 """Rows and their changes, and the JSON form of keys and values."""
 
 import base64
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias
 
 from ._arguments import as_text
@@ -33,6 +33,12 @@ class Event:
     type: Literal["put", "delete"]
     key: str
     row: Row | None
+    author: str | None = field(default=None, compare=False)
+    """The principal that made the change, such as `token:web`, if it is known."""
+    time_ms: int | None = field(default=None, compare=False)
+    """When it happened, in milliseconds since 1970. The rows of a reset have no time."""
+    cause: Literal["client", "ttl", "lease"] | None = field(default=None, compare=False)
+    """What deleted the row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,4 +93,11 @@ def decode_row(fields: Json) -> Row:
 
 def decode_event(fields: Json) -> Event:
     row = decode_row(fields) if fields["type"] == "put" else None
-    return Event(fields["type"], as_text(decode(fields, "key")), row)
+    return Event(
+        fields["type"],
+        as_text(decode(fields, "key")),
+        row,
+        author=fields.get("author"),
+        time_ms=fields.get("time_ms"),
+        cause=fields.get("cause"),
+    )

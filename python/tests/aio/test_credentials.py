@@ -82,3 +82,24 @@ async def test_an_unknown_write_is_not_repeated_with_another_token(relay, ca, na
         with fails(rdb.OutcomeUnknown, "token_expired"):
             await db.collection(name).increment("n")
     assert len(relay.requests) == 2
+
+
+async def test_events_say_who_changed_a_row_and_a_past_revision_shows_its_value(secured, name):
+    secured.create(name, "ordered")
+    async with connect(secured, token=secured.token) as db:
+        flags = db.collection(name)
+        first = await flags.put("a", "1")
+        await flags.put("a", "2")
+        await flags.delete("a")
+
+        events = []
+        async with flags.watch(cursor=first) as watch:
+            while len(events) < 2:
+                events += (await anext(watch)).events
+        assert [(it.author, it.cause) for it in events] == [
+            ("token:admin", None),
+            ("token:admin", "client"),
+        ]
+        assert 0 < events[0].time_ms <= events[1].time_ms
+        assert (await flags.get("a", revision=first)).value == b"1"
+        assert await flags.get("a", revision=first + 2) is None

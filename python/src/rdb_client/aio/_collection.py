@@ -44,9 +44,11 @@ class Collection:
     def name(self) -> str:
         return self._routes.collection
 
-    async def get(self, key: Data) -> Row | None:
-        """Returns the row, if it exists."""
-        return await self._routes.get(as_key(key))
+    async def get(self, key: Data, *, revision: int | None = None) -> Row | None:
+        """Returns the row, if it exists now, or existed at a revision of an ordered collection."""
+        if revision is not None:
+            revision = as_integer(revision, "revision", least=1)
+        return await self._routes.get(as_key(key), revision)
 
     async def get_many(self, keys: Iterable[Data]) -> list[Row | None]:
         """Returns one result for each key. In an ordered collection, they are a snapshot."""
@@ -207,7 +209,7 @@ class Collection:
 
     def watch(self, prefix: Data = "", *, cursor: str | int | None = None) -> Watch:
         """Yields the current rows and then their changes, or only the changes after `cursor`."""
-        return Watch(self._routes, KeyRange.of(prefix), cursor)
+        return Watch(self._routes, KeyRange.of(prefix), cursor, origins=True)
 
     async def mirror(self, prefix: Data = "", *, max_age: float | None = None) -> Mirror:
         """Loads the values of a prefix, and keeps them current in the background.

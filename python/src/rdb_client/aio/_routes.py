@@ -72,9 +72,10 @@ class Routes:
                 return outcome["results"], outcome["revision"]
         raise Unavailable("results_omitted", "the node could not read the rows")
 
-    async def get(self, key: bytes) -> Row | None:
+    async def get(self, key: bytes, revision: int | None = None) -> Row | None:
         """Reads a row of either layout."""
-        request = Request("GET", target("kv", self.collection, key=key), results=("not_found",))
+        route = target("kv", self.collection, key=key, revision=revision)
+        request = Request("GET", route, results=("not_found",))
         status, headers, value = await self.session.send(request)
         if status == 404:
             return None

@@ -20,12 +20,15 @@ MISSING_POLL_SECONDS = 0.5
 class Watch:
     """An iterator of batches, for use in a with block. It ends when its client is closed."""
 
-    def __init__(self, routes: Routes, keys: KeyRange, cursor: str | int | None) -> None:
+    def __init__(
+        self, routes: Routes, keys: KeyRange, cursor: str | int | None, *, origins: bool = False
+    ) -> None:
         if not isinstance(cursor, str | int | None) or cursor == "":
             raise TypeError(f"cursor must be the cursor of a batch or a revision, not {cursor!r}")
 
         self._routes = routes
         self._keys = keys
+        self._extras = {"times": "true", "authors": "true"} if origins else {}
         self._cursor = None if cursor is None else str(cursor)
         self._may_reset = cursor is None
         self._is_open = False
@@ -160,7 +163,7 @@ class Watch:
 
     async def _connect(self) -> Stream:
         query = self._keys.as_query() | {"cursor": self._cursor, "format": "ndjson"}
-        route = target("watch", self._routes.collection, **query)
+        route = target("watch", self._routes.collection, **query, **self._extras)
         return await Stream.open(self._routes.session, route)
 
     def _disconnect(self) -> None:
