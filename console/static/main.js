@@ -1,5 +1,6 @@
 // Starts the console, and opens the view that the URL names.
 
+import { isTenant, whoami } from "./api/auth.js";
 import { session } from "./api/session.js";
 import { emptyState } from "./components/messages.js";
 import { pageTitle } from "./components/page.js";
@@ -25,6 +26,14 @@ function open() {
   replace(main, view ? view.open({ collection, signal }) : notFound());
 }
 
+/** Without a view in the URL, a tenant starts at its data. */
+async function start() {
+  const caller = location.hash === "" ? await whoami() : null;
+  if (caller && isTenant(caller) && location.hash === "")
+    history.replaceState(null, "", link("data"));
+  open();
+}
+
 function notFound() {
   const home = h("a", { href: link("overview") }, "Go to the overview");
   return [pageTitle("Not found"), emptyState("The console has no such page", home)];
@@ -42,9 +51,9 @@ addEventListener("hashchange", () => {
   open();
   focusTitle();
 });
-session.addEventListener("change", open);
+session.addEventListener("change", start);
 
 const skip = h("button", { class: "skip button", onclick: focusTitle }, "Skip to content");
 replace(document.body, skip, bar.element, main, h("div", { id: "toasts", role: "status" }));
 enableShortcuts();
-open();
+void start();

@@ -75,6 +75,27 @@ class Auth(ConsoleTest):
         self.cluster.json("DELETE", f"/v1/auth/tokens/{made['id']}")
         self.page.see("main", "Your token is no longer valid")
 
+    def test_a_tenant_starts_at_its_data_and_sees_who_it_is(self):
+        self.expect_failed_requests(403)
+        made = self.cluster.json("POST", "/v1/auth/tokens", {"role": "reader", "name": "tenant"})
+        self.page.driver.get(f"{self.cluster.url()}/console/")
+        self.sign_in(made["token"])
+        self.page.see_all("#collections td a", ["app"])
+        self.page.see("#principal", re.compile(r"token:tenant\s+role reader"))
+
+    def test_the_history_has_authors_whole_values_and_differences(self):
+        values = [f"same\n<b>{'long ' * 40}{number}</b>\nlast" for number in range(3)]
+        versions = [self.cluster.put("app", "flag", value) for value in values]
+        self.visit("data", "app", key="flag", history=1)
+        self.sign_in(self.cluster.token)
+        self.page.see_all("td.author", ["token:admin"] * 3)
+        self.page.see_all("td.preview", [value.replace("\n", " ") for value in reversed(values)])
+
+        changed = [value.split("\n")[1] for value in values]
+        self.page.see_all(".difference :is(del, ins)", [f"- {changed[1]}", f"+ {changed[2]}"])
+        self.page.find(f"[aria-label='Compare {versions[0]}']").click()
+        self.page.see_all(".difference :is(del, ins)", [f"- {changed[0]}", f"+ {changed[2]}"])
+
     def test_the_activity_view_needs_admin_and_names_principals(self):
         self.expect_failed_requests(403)
         made = self.cluster.json("POST", "/v1/auth/tokens", {"role": "reader", "name": "viewer"})

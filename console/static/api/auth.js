@@ -1,7 +1,9 @@
-// Asks whether access control is on, checks a token, and reads roles, principals and the audit log.
+// Asks whether access control is on and who the user is, checks a token, and reads roles, principals
+// and the audit log.
 
 import { parse } from "../lib/json.js";
 import { connected, failedWith, json, send } from "./http.js";
+import { token } from "./session.js";
 
 /**
  * @typedef {object} AuditRecord
@@ -29,6 +31,7 @@ import { connected, failedWith, json, send } from "./http.js";
 
 /** @typedef {{name: string, role: string, password_set_ms: number}} User */
 /** @typedef {{name: string, role: string, since_ms: number}} Certificate */
+/** @typedef {{principal: string, role: string, rules: Rule[]}} Caller */
 /** @typedef {{roles: Role[], tokens: Token[], users: User[], certs: Certificate[]}} Access */
 
 const PAGE_RECORDS = 25;
@@ -42,6 +45,26 @@ export async function mayHaveAuth() {
   } catch {
     return true;
   }
+}
+
+/**
+ * Returns who the user is, or `null` if auth is disabled or the node does not tell.
+ * @returns {Promise<Caller | null>}
+ */
+export async function whoami() {
+  if (token() === null && !(await mayHaveAuth())) return null;
+  return json({ path: "/v1/auth/whoami" }).catch(() => null);
+}
+
+/**
+ * Whether the caller has rules, but none that shows the cluster.
+ * @param {Caller} caller
+ */
+export function isTenant({ rules }) {
+  /** @param {Rule} rule */
+  const monitors = ({ collection, prefix, allow }) =>
+    collection === "*" && !prefix && allow.some((it) => it !== "read" && it !== "write");
+  return rules.length > 0 && !rules.some(monitors);
 }
 
 /**

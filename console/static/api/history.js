@@ -18,9 +18,11 @@ import { changesUntil, nextChanges } from "./watch.js";
  * @property {boolean} [compacted] Whether there were earlier versions, which are gone.
  */
 
+/** @typedef {{time_ms?: number, author?: string}} Origin */
+
 const PAGE_VERSIONS = 15;
 
-/** A page is shown without the times that have not arrived by then. */
+/** A page is shown without the times and authors that have not arrived by then. */
 const TIMES_TIMEOUT_MS = 5000;
 
 /** A page ends early once its values have this size. */
@@ -82,25 +84,27 @@ export async function listVersions(collection, key, options) {
 }
 
 /**
- * Returns when each version was written. Only a watch tells that, and only within the history.
+ * Returns when and by whom each version was written. Only a watch tells that, within the history.
  * @param {string} collection
  * @param {Bytes} key
  * @param {Row[]} rows The newest first.
  * @param {AbortSignal} signal
- * @returns {Promise<Map<string, number | undefined>>}
+ * @returns {Promise<Map<string, Origin>>}
  */
-export async function versionTimes(collection, key, rows, signal) {
+export async function versionOrigins(collection, key, rows, signal) {
   const limited = AbortSignal.any([signal, AbortSignal.timeout(TIMES_TIMEOUT_MS)]);
-  const times = new Map();
+  const origins = new Map();
   for (const { version } of [...rows].reverse()) {
-    if (times.has(version)) continue;
+    if (origins.has(version)) continue;
     const cursor = String(BigInt(version) - 1n);
     try {
       const changes = await nextChanges(collection, { key, cursor }, limited);
-      for (const change of changes) times.set(String(change.version), change.time_ms);
+      for (const { version, time_ms, author } of changes) {
+        origins.set(String(version), { time_ms, author });
+      }
     } catch (error) {
       if (!failedWith(error, "compacted")) break;
     }
   }
-  return times;
+  return origins;
 }

@@ -16,6 +16,7 @@ import { ApiError, connected, pathOf, send } from "./http.js";
  * @property {string} encoding
  * @property {Integer} version
  * @property {number} [time_ms]
+ * @property {string} [author]
  */
 
 /**
@@ -57,14 +58,15 @@ export async function follow({ collection, prefix, signal }, { onKeys, onConnect
 }
 
 /**
- * Waits for the first changes of a key after a revision, and returns them with their times.
+ * Waits for the first changes of a key after a revision, and returns them with times and authors.
  * @param {string} collection
  * @param {{key: Bytes, cursor: string}} start
  * @param {AbortSignal} signal
  * @returns {Promise<Change[]>}
  */
 export async function nextChanges(collection, start, signal) {
-  for await (const message of messages(collection, { ...start, times: "true" }, signal)) {
+  const query = { ...start, times: "true", authors: "true" };
+  for await (const message of messages(collection, query, signal)) {
     if (message.error) throw ApiError.of(message.error);
     if (message.events.length > 0) return message.events;
   }
@@ -89,7 +91,7 @@ export async function* changesUntil(collection, start, end, signal) {
 
 /**
  * @param {string} collection
- * @param {{prefix?: Bytes, key?: Bytes, cursor: string, times?: string}} range
+ * @param {{prefix?: Bytes, key?: Bytes, cursor: string, times?: string, authors?: string}} range
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<Message>}
  */

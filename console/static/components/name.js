@@ -37,12 +37,13 @@ export function optionalName(name) {
 /**
  * Shows the start of a value, with a space for each line break and its indentation.
  * @param {Bytes} value
+ * @param {number} [bytes] How long that start is.
  */
-export function valuePreview(value) {
+export function valuePreview(value, bytes = PREVIEW_BYTES) {
   if (value === "") return h("span", "muted", "empty");
   // A cut inside a UTF-8 character would make the text look binary.
-  const continuation = /^[\x80-\xbf]{0,3}/.exec(value.slice(PREVIEW_BYTES))?.[0] ?? "";
-  const start = value.slice(0, PREVIEW_BYTES) + continuation;
+  const continuation = /^[\x80-\xbf]{0,3}/.exec(value.slice(bytes))?.[0] ?? "";
+  const start = value.slice(0, bytes) + continuation;
   const line = toPlainText(start) === null ? start : start.replace(/\r?\n[ \t]*/g, " ");
   return [keyName(line), start.length < value.length && "…"];
 }

@@ -4,7 +4,7 @@ import { icon } from "../components/icon.js";
 import { h, patch } from "../lib/dom.js";
 import { link } from "../lib/route.js";
 import { VIEWS } from "../views/all.js";
-import { accountButton } from "./account.js";
+import { account } from "./account.js";
 import { showShortcuts } from "./keyboard.js";
 import { switchTheme, theme } from "./theme.js";
 
@@ -21,7 +21,7 @@ export function navigation() {
     "bar",
     h("div", "brand", h("img", { src: "logo.svg", alt: "" }), "rdb", h("span", {}, "console")),
     links,
-    h("div", "tools", accountButton(), themeButton(), help),
+    h("div", "tools", account(), themeButton(), help),
   );
 
   /** @param {string} selected */
