@@ -64,7 +64,7 @@ async fn every_api_records_its_principal_and_the_history_survives_a_move_and_a_f
     }
     expected.reverse();
     let check = |endpoint: &str| {
-        let history = format!("history etcd --key k -o json --timeout 60s -e {endpoint}");
+        let history = format!("history etcd k --exact -o json --timeout 60s -e {endpoint}");
         let changes: Vec<Value> = rdbctl(&history).json();
         let found = changes.iter().map(|change| json!([change["author"], change["value"]]));
         assert_eq!(Vec::from_iter(found), expected, "{endpoint}");
@@ -90,7 +90,7 @@ async fn anonymous_sees_no_author() {
     let write = "rdbctl collections create c --ordered && rdbctl put c k v";
     cluster.shell(&format!("export RDBCTL_TOKEN={admin}; {write}")).ok();
 
-    let changes: Value = cluster.shell("rdbctl history c --key k -o json").json();
+    let changes: Value = cluster.shell("rdbctl history c k --exact -o json").json();
     assert_eq!((&changes[0]["value"], &changes[0]["author"]), (&json!("v"), &Value::Null));
 }
 
@@ -181,4 +181,16 @@ async fn without_the_meta_group_a_compaction_succeeds_and_its_record_goes_to_the
         record.filter(is_whole).map(drop).ok_or("it has none".to_owned())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_of_a_key_has_the_revision_that_a_compaction_kept() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    cluster.shell("rdbctl collections create c --ordered").ok();
+    cluster.shell("rdbctl put c k old && rdbctl put c k kept && rdbctl put c k2 other").ok();
+    cluster.shell("rdbctl collections compact c 3").ok();
+
+    let changes: Vec<Value> = cluster.shell("rdbctl history c k --exact -o json").json();
+    assert_eq!(Vec::from_iter(changes.iter().map(|change| &change["value"])), [&json!("kept")]);
+    cluster.shell("rdbctl history c --author web").fails(2, "token:web");
 }

@@ -7,7 +7,6 @@
 mod listing;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use client::{Client, Error, Keys};
 use self::listing::Revision;
 use crate::changes::{Changes, current_revision, history_error, require_ordered, required};
 use crate::context::Connection;
-use crate::error::CommandError;
+use crate::error::{CommandError, usage};
 use crate::flags::GlobalFlags;
 use crate::output::{self, Output};
 use crate::selection::PrefixArgs;
@@ -29,27 +28,27 @@ use crate::value;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl history jobs
-  rdbctl history flags --key dark-mode --since 12h
+  rdbctl history flags dark-mode --exact --since 12h
   rdbctl history etcd --prefix /registry/configmaps/
   rdbctl history jobs --author token:web --limit 1000 -o ndjson
 
 Each line counts the rows that a revision put, that a client deleted, and that ended with their TTL
 or lease, and shows the first of their keys. All formats but plain also have the time and author.
-With --key, each line is a change of that key, with its time, author and value.
+With --exact, each line is a change of that key, with its time, author and value.
 `rdbctl watch --revision` prints every change, and `rdbctl undo` reverts revisions.")]
 pub(super) struct HistoryArgs {
     /// Collection name.
     collection: String,
     #[command(flatten)]
     prefix: PrefixArgs,
-    /// List the changes of this one key, with their values.
-    #[arg(long, conflicts_with_all = ["prefix", "prefix_flag"])]
-    key: Option<OsString>,
+    /// List the changes of the one key that equals the prefix, with their values.
+    #[arg(long)]
+    exact: bool,
     /// List only revisions from this time on: an age such as 2h, or 2027-01-05T10:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = value::since)]
     since: Option<u64>,
     /// List only the revisions of this principal, such as token:web.
-    #[arg(long, value_name = "PRINCIPAL")]
+    #[arg(long, value_name = "PRINCIPAL", value_parser = parse_principal)]
     author: Option<String>,
     /// Maximum number of revisions.
     #[arg(long, value_name = "NUMBER", default_value = "20")]
@@ -69,10 +68,12 @@ struct Search<'a> {
 }
 
 pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Output, CommandError> {
-    let keys = match &args.key {
-        Some(key) => Keys::key(args.prefix.escape.key(key)?),
-        None => Keys::prefix(args.prefix.decode()?),
-    };
+    let prefix = args.prefix.decode()?;
+    if args.exact && prefix.is_empty() {
+        return Err(usage("--exact needs a key".to_owned(), "give it after the collection"));
+    }
+
+    let keys = if args.exact { Keys::key(prefix) } else { Keys::prefix(prefix) };
     let connection = Connection::new(global)?;
     let mut search = Search {
         client: &connection.client,
@@ -87,12 +88,21 @@ pub(super) async fn run(global: &GlobalFlags, args: &HistoryArgs) -> Result<Outp
     let oldest = search.run().await.map_err(history_error)?;
 
     let newest_first = search.found.values().rev();
-    let text = match args.key {
-        Some(_) => listing::changes(newest_first, connection.format()),
-        None => listing::revisions(newest_first, connection.format()),
+    let text = if args.exact {
+        listing::changes(newest_first, connection.format())
+    } else {
+        listing::revisions(newest_first, connection.format())
     };
     let note = oldest.map(|oldest| format!("note: the history starts after revision {oldest}"));
     Ok(Output { note, ..text.into() })
+}
+
+/// Rejects a bare name, which would match no author without saying so.
+fn parse_principal(text: &str) -> Result<String, String> {
+    if text.contains(':') {
+        return Ok(text.to_owned());
+    }
+    Err(format!("name the kind of principal too: token:{text}, user:{text} or cert:{text}"))
 }
 
 impl Search<'_> {
@@ -111,7 +121,7 @@ impl Search<'_> {
         let mut length = self.args.limit.get() as u64;
         while !self.is_complete() {
             if end <= oldest {
-                return Ok(Some(oldest));
+                return self.read_oldest(oldest).await.map(Some);
             }
             let start = end.saturating_sub(length).max(oldest);
             match self.read_window(start, end).await {
@@ -132,6 +142,16 @@ impl Search<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Adds the changes of the oldest revision, which a compaction keeps and trimming does not.
+    /// Returns the revision after which the history starts.
+    async fn read_oldest(&mut self, oldest: u64) -> Result<u64, Error> {
+        let before = oldest.saturating_sub(1);
+        match self.read_window(before, oldest).await {
+            Err(error) if error.code() == Some("compacted") => Ok(oldest),
+            read => read.map(|()| before),
+        }
     }
 
     /// Like [`Self::run`], for a role that may not ask for the collection's oldest revision.
@@ -191,7 +211,7 @@ impl Search<'_> {
         if event.time_ms() < self.args.since {
             self.has_passed_since = true;
         } else if self.args.author.is_none() || self.args.author == event.author {
-            let keeps_value = self.args.key.is_some();
+            let keeps_value = self.args.exact;
             let revision = self.found.entry(event.row.version);
             revision.or_insert_with(|| Revision::new(event, keeps_value)).count(event);
         }

@@ -78,6 +78,21 @@ fn the_command_line_is_well_formed() {
 }
 
 #[test]
+fn no_command_hides_a_global_flag() {
+    let cli = Cli::command();
+    let globals = cli.get_arguments().filter(|arg| arg.is_global_set());
+    let globals: Vec<_> = globals.filter_map(clap::Arg::get_long).collect();
+
+    let mut commands: Vec<_> = cli.get_subcommands().collect();
+    while let Some(command) = commands.pop() {
+        for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
+            assert!(!globals.contains(&flag), "{} --{flag}", command.get_name());
+        }
+        commands.extend(command.get_subcommands());
+    }
+}
+
+#[test]
 fn global_flags_work_before_and_after_the_command() {
     let before = ["-e", "a:1,http://b:2", "--timeout", "250ms", "-o", "json", "get", "c", "k"];
     let after = ["get", "c", "k", "--endpoints", "a:1,http://b:2", "--timeout=250ms", "-ojson"];

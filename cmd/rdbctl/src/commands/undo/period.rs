@@ -92,9 +92,15 @@ impl PeriodArgs {
 
         let start = timeline.boundary(since_ms, current).await.map_err(history_error)?;
         if !start.is_known {
+            let since = time_text(since_ms);
+            let message = if may_read_all {
+                format!("the history starts after {since}")
+            } else {
+                format!("no change of these keys shows that the history reaches back to {since}")
+            };
             return Err(CommandError {
                 exit: Exit::Conflict,
-                message: format!("the history starts after {}", time_text(since_ms)),
+                message,
                 hint: format!("--revision {}- reverts all that it has", start.revision + 1),
             });
         }
