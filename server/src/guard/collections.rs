@@ -96,14 +96,14 @@ impl Guard {
         self.state.service.collection_settings(call, name).await.map_err(read_error)
     }
 
-    /// Reads the layout of a collection whose settings are to be changed, which requires `admin`.
-    pub(crate) async fn layout_to_administer(
+    /// Reads the settings of a collection in order to change them, which requires `admin`.
+    pub(crate) async fn settings_to_administer(
         &self,
         call: Call,
         name: String,
-    ) -> Result<Layout, HttpError> {
+    ) -> Result<Settings, HttpError> {
         let call = self.administer(call, &name)?;
-        Ok(self.collection_settings(call, name).await?.layout)
+        self.collection_settings(call, name).await
     }
 
     /// Reads a collection's settings and size, which requires `read` on all of it.

@@ -179,18 +179,28 @@ pub(crate) async fn change(mut request: Request<'_>) -> Result<Reply, HttpError>
     let changed = request.run(|guard, call| async move {
         let mut history = None;
         if change.layout.is_some() || change.has_history() {
-            let layout = guard.layout_to_administer(call.clone(), name.clone()).await?;
+            let current = guard.settings_to_administer(call.clone(), name.clone()).await?;
+            let layout = current.layout;
             if change.layout.is_some_and(|given| given != layout) {
                 let mismatch = RequestError::LayoutMismatch { collection: name, layout };
                 return Err(HttpError::from_service(&mismatch, false));
             }
             history = change.history(layout, &name)?;
+
+            // A description shows a history that was never set like one that was turned off.
+            let is_unset = current.history == History::Unset;
+            if change.is_description() && is_unset && history == Some(History::Disabled) {
+                history = None;
+            }
         }
 
         let changed = match (history, quota_bytes) {
             (Some(history), Some(bytes)) => guard.configure(call, name, history, bytes).await?,
             (Some(history), None) => guard.set_history(call, name, history).await?,
             (None, Some(bytes)) => guard.set_quota(call, name, bytes).await?,
+            (None, None) if change.is_description() => {
+                return Ok(Reply::bare(StatusCode::NO_CONTENT));
+            }
             (None, None) => return Err(json::wrong("give history or quota_bytes", EXAMPLE)),
         };
         Ok(done(changed))

@@ -79,4 +79,12 @@ async fn what_an_admin_route_returns_can_be_put_back() {
         saved["name"] = json!("other");
         assert_eq!(client.request(method, write, saved.to_string()).await.unwrap().status, 400);
     }
+
+    // A history that was never set stays so.
+    client.request("PUT", "/v1/collections/hashed", "").await.unwrap();
+    let settings = get("/v1/collections?settings=true", "").await;
+    let described = get("/v1/collections/hashed", "").await.to_string();
+    let response = client.request("PATCH", "/v1/collections/hashed", described).await.unwrap();
+    assert_eq!(response.status, 204);
+    assert_eq!(get("/v1/collections?settings=true", "").await, settings);
 }

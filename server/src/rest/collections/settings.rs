@@ -28,8 +28,7 @@ pub(crate) struct SettingsBody {
     quota_bytes: Nullable<u64>,
     /// The quota as a description has it, in place of `quota_bytes`.
     quota: Option<DescribedQuota>,
-    #[serde(rename = "rows")]
-    _rows: Option<u64>,
+    rows: Option<u64>,
     #[serde(rename = "bytes")]
     _bytes: Option<u64>,
     #[serde(rename = "history_bytes")]
@@ -70,6 +69,10 @@ struct HistoryLimits {
 }
 
 impl SettingsBody {
+    pub(super) fn is_description(&self) -> bool {
+        self.rows.is_some()
+    }
+
     pub(super) fn has_history(&self) -> bool {
         matches!(self.history, Nullable::Given(_))
     }
