@@ -187,6 +187,12 @@ impl AuthStore {
             role.limits.retain(|limit, max| (*limit, *max) != (Limit::QueuePercent, 100));
         }
 
+        // A command that set or revoked a rule on `t-*` in 0.6.0 now names a pattern, and must not
+        // leave the stored rule behind.
+        for pattern in change.rules.iter().filter(|rule| rule.pattern) {
+            let name = format!("{}*", pattern.collection);
+            role.rules.retain(|other| other.scope() != (&name, &pattern.prefix, false));
+        }
         for rule in &change.rules {
             role.rules.retain(|other| other.scope() != rule.scope());
             role.rules.extend((!rule.allow.is_empty()).then(|| rule.clone()));

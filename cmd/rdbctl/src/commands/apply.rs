@@ -86,12 +86,11 @@ pub(super) async fn run(connection: &Connection, args: &ApplyArgs) -> Result<Out
 
     let wanted = read_file(path)?;
     let (current, access) = read_cluster(client).await.map_err(read_error)?;
-    let plan = Plan::new(&current, &wanted, args.prune);
-    let checked = plan.and_then(|plan| plan.check(access.as_ref()).map(|()| plan));
-    let plan = checked.map_err(nothing_written)?;
+    let plan = Plan::new(&current, &wanted, args.prune).map_err(nothing_written)?;
 
     let _read_or_not = output::text(&report::render(&plan, connection.format()))?;
     report::unlisted(&plan).into_iter().for_each(output::note);
+    plan.check(access.as_ref()).map_err(nothing_written)?;
     if plan.steps.is_empty() {
         return Ok(noted("the cluster matches the file", Exit::Success));
     }
@@ -100,11 +99,30 @@ pub(super) async fn run(connection: &Connection, args: &ApplyArgs) -> Result<Out
     }
 
     plan.check_caller(access.as_ref()).map_err(nothing_written)?;
+    check_cluster_version(client, &plan).await.map_err(nothing_written)?;
     if !args.yes {
         ask_on_terminal("Make these changes?").await?;
     }
     execute(connection, &plan).await?;
     Ok(noted("the cluster now matches the file", Exit::Success))
+}
+
+/// Fails if a step needs the end of an upgrade, so that the steps before it are not made either.
+async fn check_cluster_version(client: &Client, plan: &Plan<'_>) -> Result<(), CommandError> {
+    let required = plan.cluster_version();
+    if required == api::version::MINIMUM {
+        return Ok(());
+    }
+
+    let current = client.full_overview().await.map_err(read_error)?.overview.level;
+    if current >= required {
+        return Ok(());
+    }
+    Err(CommandError {
+        exit: Exit::Conflict,
+        message: format!("the file's rules need cluster version {required}, but it is {current}"),
+        hint: "upgrade all nodes, and run `rdbctl cluster finish-upgrade`".to_owned(),
+    })
 }
 
 fn noted(note: &str, exit: Exit) -> Output {

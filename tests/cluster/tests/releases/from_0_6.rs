@@ -230,6 +230,14 @@ async fn a_stored_star_stays_literal_and_patterns_and_authors_wait_for_the_end_o
     assert_ne!(rdbctl(&cluster, &admin, pattern).code, Some(0));
     rdbctl(&cluster, &admin, "collections create c --ordered").ok();
     rdbctl(&cluster, &admin, "put c k before").ok();
+    let file = r#"apply - <<'END'
+[collections.new]
+layout = "ordered"
+[roles.new]
+rules = [{ collection = "t-*", allow = ["read"] }]
+END"#;
+    rdbctl(&cluster, &admin, file).fails(6, "finish-upgrade");
+    assert!(!rdbctl(&cluster, &admin, "collections list").ok().contains("new"));
 
     for index in [1, 2] {
         upgrade(&mut cluster, index).await;
@@ -237,11 +245,13 @@ async fn a_stored_star_stays_literal_and_patterns_and_authors_wait_for_the_end_o
     cluster.rdbctl_eventually("cluster finish-upgrade").await;
     rdbctl(&cluster, &admin, pattern).ok();
     rdbctl(&cluster, &admin, "put c k after").ok();
-    let authors = rdbctl(&cluster, &admin, "history c --key k -o plain | cut -f3").ok();
+    let authors = rdbctl(&cluster, &admin, "history c k --exact -o plain | cut -f3").ok();
     assert_eq!(authors, "token:admin\n-\n");
 
     rdbctl(&cluster, &admin, "apply --print > access.toml").ok();
-    rdbctl(&cluster, &admin, "auth role put old --allow none").ok();
+    // The command that revoked the rule in 0.6.0 still does.
+    rdbctl(&cluster, &admin, "auth role put old --on 't-*' --allow none").ok();
+    rdbctl(&cluster, &old, "put 't-*' k v").fails(7, "role old lacks");
     rdbctl(&cluster, &admin, "apply access.toml").ok();
     let backup = tempfile::tempdir().unwrap();
     let backup = backup.path().join("b.backup");

@@ -97,7 +97,19 @@ pub(super) fn collection_lines(collection: Collection) -> Vec<String> {
     text.expect("TOML has all of these types").lines().map(str::to_owned).collect()
 }
 
+/// Returns the change that gives a role exactly these rules and limits.
+pub(super) fn role_change(name: &str, role: &Role) -> Result<Change, String> {
+    let change = auth::RoleChange::try_from(RoleChange::from(role.clone()))?;
+    Ok(Change::PutRole { name: name.to_owned(), change, replace: true })
+}
+
+/// Rejects the names that a URL cannot carry.
+fn check_addressable(name: &str) -> Result<(), String> {
+    if matches!(name, "." | "..") { Err("it is not a valid name".to_owned()) } else { Ok(()) }
+}
+
 fn check_certificate(name: &str, role: &str) -> Result<(), String> {
+    check_addressable(name)?;
     if role == ANONYMOUS {
         return Err(format!("the role {ANONYMOUS} is for requests without credentials"));
     }
@@ -128,8 +140,7 @@ impl RoleTable {
         }
 
         let role = Role { rules, limits: self.limits };
-        let change = auth::RoleChange::try_from(RoleChange::from(role.clone()))?;
-        Change::PutRole { name: name.to_owned(), change, replace: true }.check()?;
+        role_change(name, &role)?.check()?;
         Ok(role)
     }
 }
@@ -148,6 +159,7 @@ impl CollectionTable {
     }
 
     fn parse(&self, name: &str) -> Result<Collection, String> {
+        check_addressable(name)?;
         if !(1..=COLLECTION_NAME_BYTES_MAX).contains(&name.len()) {
             return Err(format!("a name must have 1 to {COLLECTION_NAME_BYTES_MAX} bytes"));
         }

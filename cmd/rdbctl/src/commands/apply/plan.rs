@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use api::auth::{ADMIN, ANONYMOUS, EVERYTHING};
 use api::collection::{History, Settings};
+use api::version;
 use client::auth::{Caller, Permission, Role};
 
+use super::file::role_change;
 use super::{Collection, Configuration};
 use crate::error::CommandError;
 use crate::exit::Exit;
@@ -121,6 +123,15 @@ impl<'a> Plan<'a> {
             return Err(conflict(message, "keep it in the file, or apply as another principal"));
         }
         Ok(())
+    }
+
+    /// Returns the lowest cluster version that accepts all steps.
+    pub(super) fn cluster_version(&self) -> u32 {
+        let required = |step: &Step<'_>| match step {
+            Step::PutRole { name, new, .. } => Some(role_change(name, new).ok()?.cluster_version()),
+            _ => None,
+        };
+        self.steps.iter().filter_map(required).fold(version::MINIMUM, u32::max)
     }
 
     fn role_afterwards(&self, role: &str) -> Option<&'a Role> {

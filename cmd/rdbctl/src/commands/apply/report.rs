@@ -1,5 +1,6 @@
 //! Formats the plan of `rdbctl apply`.
 
+use api::collection::History;
 use client::auth::{Role, Rule};
 use serde::Serialize;
 use serde_json::json;
@@ -51,8 +52,15 @@ impl<'a> Difference<'a> {
                 ("certificate", name, Some(binding(old)), None)
             }
             Step::PutCollection { name, old, new } => {
-                let lines = file::collection_lines;
-                ("collection", name, old.map(lines), Some(lines(new)))
+                let old_lines = old.map(file::collection_lines);
+                let mut new_lines = file::collection_lines(new);
+                // Without this line, the plan would not say that a history is discarded.
+                let had_history = old.is_some_and(|old| old.settings.retention().is_some());
+                let is_unset = new.settings.history == History::Unset;
+                if had_history && is_unset && new.settings.retention().is_none() {
+                    new_lines.push("history = false".to_owned());
+                }
+                ("collection", name, old_lines, Some(new_lines))
             }
         };
 

@@ -103,6 +103,7 @@ fn a_file_that_cannot_be_applied_whole_is_rejected_with_its_cause() {
         (r#""ordered""#, r#""hashed""#, "is ordered"),
         (r#""hashed""#, r#""ordered""#, "always has a history"),
         ("quota", "qouta", "unknown field `qouta`"),
+        (r#""a.b""#, r#""..""#, "not a valid name"),
         ("1GiB", "0B", "positive size"),
         (r#""t-*""#, r"'old-\*'", "two rules"),
         (r#"["write"]"#, "[]", "allows nothing"),
