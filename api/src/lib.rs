@@ -28,6 +28,7 @@ pub mod row;
 pub mod service;
 pub mod shard;
 pub mod size;
+pub mod timeline;
 pub mod version;
 pub mod watch;
 #[cfg(feature = "wire")]

@@ -222,7 +222,8 @@ impl Builder {
     pub fn build(self) -> Result<Client, BuildError> {
         let urls = self.urls()?;
         let tls = self.tls().map_err(BuildError::from_tls)?;
-        let transport = Transport { tls, bearer: self.settings.bearer.clone() };
+        let transport =
+            Transport { tls, bearer: self.settings.bearer.clone(), ..Transport::default() };
         Ok(Client::new(Shared::new(urls, transport, self.settings)))
     }
 

@@ -114,6 +114,7 @@ impl Endpoint {
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(AUTHORIZATION, authorization.clone());
         }
+        crate::timeline::send(&self.transport.timeline, request.headers_mut());
         Ok(request)
     }
 
@@ -163,6 +164,7 @@ impl Endpoint {
         };
 
         let response = exchange.send(&request, upload).await?;
+        crate::timeline::learn(&self.transport.timeline, response.headers());
         Ok((exchange, response))
     }
 

@@ -119,6 +119,7 @@ pub mod snapshots;
 pub mod status;
 #[cfg(feature = "grpc")]
 pub mod stream;
+mod timeline;
 mod trace;
 pub mod txn;
 pub mod watch;

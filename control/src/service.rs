@@ -20,6 +20,7 @@ use api::service::{
 use api::snapshot::SnapshotRequested;
 use api::stall::CutOff;
 use api::status::{Diagnostics, Status};
+use api::timeline::Timeline;
 
 use crate::{Control, backup, coordination, placement, quotas, reports, sharding, upgrade};
 
@@ -145,6 +146,13 @@ impl Monitor for Control {
 
     fn is_stalled(&self) -> bool {
         self.node.member.get().is_some_and(|cluster| cluster.view().standing.is_stalled())
+    }
+
+    fn timeline(&self) -> Option<Timeline> {
+        let cluster = self.node.member.get()?;
+        let topology = cluster.topology();
+        let timeline = Timeline { cluster: cluster.id, number: topology.timeline() };
+        topology.restoring.is_none().then_some(timeline)
     }
 
     fn cluster_time_ms(&self) -> u64 {

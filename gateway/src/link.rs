@@ -8,7 +8,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::wire::headers::{STALLED, TIME};
+use api::timeline::{NewestTimeline, Timeline};
+use api::wire::headers::{CLUSTER, STALLED, TIME};
 use certificates::{Reloading, handshake};
 use dial::Host;
 use futures::TryFutureExt;
@@ -78,6 +79,10 @@ pub(crate) struct NodeLink {
     health: Mutex<Health>,
     /// The cluster's time in the last check, and when it arrived. Locked likewise.
     time: Mutex<Option<(u64, Instant)>>,
+    /// The node's timeline in its last response to a check. Locked likewise.
+    timeline: Mutex<Option<Timeline>>,
+    /// The newest timeline of all nodes.
+    newest: Arc<NewestTimeline>,
     /// Locked only to read it, or to begin a period.
     avoidance: Mutex<Avoidance>,
 }
@@ -90,7 +95,19 @@ pub(crate) enum Health {
     Stalled,
     /// It is starting, stopping or failing, or its check has timed out.
     NotReady,
+    /// A restore has replaced its cluster, so it only explains why it rejects a request.
+    Replaced,
 }
+
+/// The result of one health check.
+struct Checked {
+    health: Health,
+    /// The cluster's time, if the node is ready.
+    time_ms: Option<u64>,
+    timeline: Option<Timeline>,
+}
+
+const UNANSWERED: Checked = Checked { health: Health::NotReady, time_ms: None, timeline: None };
 
 /// A connection, and the stream on it that requests share.
 #[derive(Debug)]
@@ -115,7 +132,12 @@ pub(crate) enum Attempt {
 }
 
 impl NodeLink {
-    pub(crate) fn to(node: Node, tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
+    pub(crate) fn to(
+        node: Node,
+        tls: Arc<Reloading<ClientConfig>>,
+        budget: MemoryBudget,
+        newest: Arc<NewestTimeline>,
+    ) -> Self {
         Self {
             node,
             tls,
@@ -123,6 +145,8 @@ impl NodeLink {
             session: Mutex::default(),
             health: Mutex::new(Health::NotReady),
             time: Mutex::default(),
+            timeline: Mutex::default(),
+            newest,
             avoidance: Mutex::default(),
         }
     }
@@ -130,7 +154,11 @@ impl NodeLink {
     /// Returns the node's health, if it is connected.
     pub(crate) fn health(&self) -> Option<Health> {
         let is_open = self.session.lock().is_some();
-        is_open.then(|| *self.health.lock())
+        is_open.then(|| if self.is_replaced() { Health::Replaced } else { *self.health.lock() })
+    }
+
+    fn is_replaced(&self) -> bool {
+        self.newest.replaces(*self.timeline.lock())
     }
 
     /// Returns the cluster's time according to this node, if it is ready.
@@ -286,7 +314,11 @@ impl NodeLink {
     async fn monitor(&self, session: Arc<Session>, ended: JoinHandle<()>) {
         let checks = async {
             while !session.stream.has_ended() {
-                let (health, time_ms) = self.timed_check(&session).await;
+                let Checked { health, time_ms, timeline } = self.timed_check(&session).await;
+                if let Some(timeline) = timeline {
+                    self.newest.learn(timeline);
+                    *self.timeline.lock() = Some(timeline);
+                }
                 *self.health.lock() = health;
                 *self.time.lock() = time_ms.map(|time_ms| (time_ms, Instant::now()));
                 self.session.lock().get_or_insert_with(|| Arc::clone(&session));
@@ -299,10 +331,11 @@ impl NodeLink {
         }
         *self.session.lock() = None;
         *self.time.lock() = None;
+        *self.timeline.lock() = None;
     }
 
     /// Checks the node, and avoids it as soon as that takes long.
-    async fn timed_check(&self, session: &Session) -> (Health, Option<u64>) {
+    async fn timed_check(&self, session: &Session) -> Checked {
         let mut checking = pin!(check(session.connection.clone()));
         if let Ok(checked) = timeout(DELAYED, &mut checking).await {
             return checked;
@@ -310,7 +343,7 @@ impl NodeLink {
 
         self.avoid("it responds slowly");
         let checked = timeout(CHECK_TIMEOUT.saturating_sub(DELAYED), checking).await;
-        checked.unwrap_or((Health::NotReady, None))
+        checked.unwrap_or(UNANSWERED)
     }
 }
 
@@ -331,17 +364,18 @@ async fn wait(
     }
 }
 
-/// Returns the node's health and, if it is ready, the cluster's time.
-async fn check(mut connection: SendRequest<Body>) -> (Health, Option<u64>) {
+async fn check(mut connection: SendRequest<Body>) -> Checked {
     let request = Request::get("https://node/readyz?serving").body(Body::empty());
     let response = connection.send_request(request.expect("a constant request is valid")).await;
-    let Some(response) = response.ok().filter(|response| response.status() == StatusCode::OK)
-    else {
-        return (Health::NotReady, None);
-    };
+    let Ok(response) = response else { return UNANSWERED };
 
     let headers = response.headers();
+    let timeline = headers.get(CLUSTER).and_then(Timeline::from_header);
+    if response.status() != StatusCode::OK {
+        return Checked { timeline, ..UNANSWERED };
+    }
+
     let health = if headers.contains_key(STALLED) { Health::Stalled } else { Health::Serving };
     let time_ms = headers.get(TIME).and_then(|time| time.to_str().ok()?.parse().ok());
-    (health, time_ms)
+    Checked { health, time_ms, timeline }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::UNIX_EPOCH;
 
+use api::timeline::NewestTimeline;
 use certificates::Reloading;
 use hyper::HeaderMap;
 use parking_lot::RwLock;
@@ -27,6 +28,8 @@ pub(crate) struct Nodes {
     /// The index of the last known leader. After the list changes, it may be wrong until the next
     /// response.
     leader: AtomicUsize,
+    /// Only health checks raise it, so that no client can make the gateway skip a node.
+    pub(crate) timeline: Arc<NewestTimeline>,
     tls: Arc<Reloading<ClientConfig>>,
     budget: MemoryBudget,
 }
@@ -48,7 +51,13 @@ impl Drop for Maintained {
 impl Nodes {
     /// Creates an empty list.
     pub(crate) fn new(tls: Arc<Reloading<ClientConfig>>, budget: MemoryBudget) -> Self {
-        Self { links: RwLock::default(), leader: AtomicUsize::new(0), tls, budget }
+        Self {
+            links: RwLock::default(),
+            leader: AtomicUsize::new(0),
+            timeline: Arc::default(),
+            tls,
+            budget,
+        }
     }
 
     /// Replaces the list. New nodes start to connect, and unchanged nodes keep their connections.
@@ -57,7 +66,9 @@ impl Nodes {
         links.retain(|kept| nodes.contains(&kept.link.node));
         for node in nodes {
             if links.iter().all(|kept| kept.link.node != *node) {
-                let link = NodeLink::to(node.clone(), Arc::clone(&self.tls), self.budget.clone());
+                let tls = Arc::clone(&self.tls);
+                let timeline = Arc::clone(&self.timeline);
+                let link = NodeLink::to(node.clone(), tls, self.budget.clone(), timeline);
                 let link = Arc::new(link);
                 links.push(Maintained { task: tokio::spawn(Arc::clone(&link).maintain()), link });
             }

@@ -137,6 +137,9 @@ impl Relay {
 
         // The id waits for the first connected node, because that has told the time.
         pending.ensure_id(|| self.nodes.time_ms());
+        if let Some(timeline) = self.nodes.timeline.get() {
+            pending.raise_timeline(timeline);
+        }
 
         let sent_at = Instant::now();
         let attempt = link.send(pending, || self.nodes.another_serves(&link)).await;

@@ -9,7 +9,8 @@
 use std::time::Duration;
 
 use api::limits::ETCD_REQUEST_BYTES_MAX;
-use api::wire::headers::{self, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
+use api::timeline::Timeline;
+use api::wire::headers::{self, CLUSTER, PROXY_HOST, PROXY_REPEAT, PROXY_REQUEST};
 use api::wire::{dkv, etcd, gateway, kv};
 use bytes::Bytes;
 use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
@@ -97,6 +98,14 @@ impl PendingRequest {
             let id = format!("{}-{:032x}", now_ms(), rand::random::<u128>());
             id.try_into().expect("digits are ASCII")
         });
+    }
+
+    /// Makes older clusters reject the request, even if its client knows no timeline (Y12).
+    pub(crate) fn raise_timeline(&mut self, newest: Timeline) {
+        let own = self.headers.get(CLUSTER).and_then(Timeline::from_header);
+        if own.is_none_or(|own| own.number < newest.number) {
+            self.headers.insert(CLUSTER, newest.to_string().try_into().expect("digits are ASCII"));
+        }
     }
 
     /// Marks the request as a retry of an attempt that a node may have executed, or still may.

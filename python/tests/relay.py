@@ -154,6 +154,14 @@ def report_stall(exchange):
         exchange.wfile.write(response.read())
 
 
+def pose_as_restored(exchange):
+    """Responds as a cluster that has replaced the test's own."""
+    with exchange.upstream() as response:
+        headers = [pair for pair in response.getheaders() if pair[0].lower() != "rdb-cluster"]
+        exchange.begin(response.status, [*headers, ("Rdb-Cluster", "7" * 32 + ".5")])
+        exchange.wfile.write(response.read())
+
+
 def hang(exchange):
     exchange.server.released.wait()
     exchange.close_connection = True

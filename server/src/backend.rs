@@ -26,6 +26,7 @@ use api::service::{
 use api::snapshot::SnapshotRequested;
 use api::stall::CutOff;
 use api::status::{Diagnostics, Status};
+use api::timeline::Timeline;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
@@ -116,6 +117,7 @@ backend! {
         fn readiness() -> Vec<Check>;
         fn cut_off() -> Option<CutOff>;
         fn is_stalled() -> bool;
+        fn timeline() -> Option<Timeline>;
         fn cluster_time_ms() -> u64;
         fn lacks_leader(collection: &str) -> bool;
         fn group_of(collection: &str, key: Option<&[u8]>) -> Option<GroupId>;

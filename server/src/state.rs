@@ -27,6 +27,7 @@ use crate::auth::throttle::AuthThrottle;
 use crate::backend::Backend;
 use crate::clock;
 use crate::http::auth_codes::AUTH_ERRORS;
+use crate::http::timeline::OwnTimeline;
 use crate::metrics::counters::Counters;
 use crate::metrics::expiry::Expiries;
 use crate::metrics::plaintext::PlaintextListeners;
@@ -97,6 +98,7 @@ pub(crate) struct ServerState {
     /// Cancelled as soon as shutdown begins.
     pub(crate) draining: CancellationToken,
     pub(crate) served_by: HeaderValue,
+    pub(crate) timeline: OwnTimeline,
 }
 
 impl ServerState {
@@ -146,6 +148,7 @@ impl ServerState {
             calls: TaskTracker::new(),
             draining: CancellationToken::new(),
             served_by,
+            timeline: OwnTimeline::default(),
             options,
         }
     }

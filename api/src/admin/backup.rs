@@ -21,6 +21,7 @@ use crate::limits::KEY_BYTES_MAX_V3;
 use crate::moves::{Cursor, End, MovedRow, Part};
 use crate::reshard::Watermark;
 use crate::row::Attributes;
+use crate::timeline::RestoredAs;
 use crate::{ClusterId, RowKind, Verdict};
 
 /// The newest backup format that this release reads and writes.
@@ -63,6 +64,14 @@ pub struct Manifest {
     pub tokens: Vec<Token>,
     /// The roles of client certificates, by common name.
     pub certificates: BTreeMap<String, Binding>,
+    /// The number in the cluster's `Rdb-Cluster` header, which a restore exceeds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub timeline: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Manifest {
@@ -168,6 +177,8 @@ pub enum Restore {
     Users(Vec<User>),
     /// Adds the roles of certificates.
     Certificates(Vec<(String, Binding)>),
+    /// Records whether the cluster replaces that of the backup. Requires cluster version 7.
+    Mark(RestoredAs),
     /// Starts serving, with auth enabled if there is a [`Switch`].
     Finish(Option<Switch>),
 }

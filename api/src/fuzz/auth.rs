@@ -24,7 +24,7 @@ const CHANGES: [&str; 8] = [
     r#"{"used":["0707070707070707"]}"#,
 ];
 
-const RESTORE: [&str; 8] = [
+const RESTORE: [&str; 10] = [
     r#"{"begin":"07070707070707070707070707070707"}"#,
     r#"{"collections":{"next":3,"collections":[{"name":"c","id":2,"indexed":true}]}}"#,
     r#"{"settings":[["c",{"layout":"ordered","history":"unset"}]]}"#,
@@ -32,10 +32,12 @@ const RESTORE: [&str; 8] = [
     r#"{"roles":[]}"#,
     r#"{"tokens":[]}"#,
     r#"{"certificates":[]}"#,
+    r#"{"mark":{"successor":5}}"#,
+    r#"{"mark":"copy"}"#,
     r#"{"finish":null}"#,
 ];
 
-pub(super) fn restore_commands() -> [Bytes; 8] {
+pub(super) fn restore_commands() -> [Bytes; 10] {
     RESTORE.map(|json| {
         let operation = MetaOperation::Restore(topology::decode(json.as_bytes()).unwrap());
         MetaCommand { header: Header::sample(), operation, actor: None, wall_ms: None }.encode()

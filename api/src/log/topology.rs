@@ -30,6 +30,7 @@ use crate::backup::BackupId;
 use crate::cluster::Settings;
 use crate::codec::Malformed;
 use crate::limits::GROUPS_MAX;
+use crate::timeline::RestoredAs;
 use crate::{GroupId, Member, NodeId};
 
 /// The fewest voters that survive the loss of one. Only [`TopologyChange::Shrink`] takes a group
@@ -61,6 +62,9 @@ pub struct Topology {
     /// The backup that is being restored. The cluster serves nothing until the restore finishes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<BackupId>,
+    /// Set if the cluster began with a restore at cluster version 7 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_as: Option<RestoredAs>,
     /// The zone in which leaders are preferred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_zone: Option<Zone>,
@@ -192,6 +196,7 @@ impl Default for Topology {
             last_ended: None,
             auth_enabled: false,
             restoring: None,
+            restored_as: None,
             leader_zone: None,
             auto_groups: false,
         }
@@ -214,6 +219,11 @@ impl Topology {
                 .collect(),
             ..self
         }
+    }
+
+    /// Returns the cluster's [`Timeline::number`](crate::timeline::Timeline::number).
+    pub fn timeline(&self) -> u64 {
+        if let Some(RestoredAs::Successor(number)) = self.restored_as { number } else { 0 }
     }
 
     /// Iterates over the data groups in the order of their ids.

@@ -135,6 +135,8 @@ error_codes! {
     Indexing = "indexing",
     /// The node cannot serve requests now.
     NotReady = "not_ready",
+    /// The client has used a cluster that a later restore has created.
+    Replaced = "replaced",
     /// The node is shutting down.
     Stopping = "stopping",
     /// The proxy or the gateway cannot reach any node.

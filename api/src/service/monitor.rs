@@ -7,6 +7,7 @@ use crate::metrics::Metrics;
 use crate::query::Stats;
 use crate::stall::CutOff;
 use crate::status::{Diagnostics, Status};
+use crate::timeline::Timeline;
 use crate::{GroupId, NodeId};
 
 /// Reports on a node, and collects the reports of the others. Nothing here needs a quorum.
@@ -25,6 +26,9 @@ pub trait Monitor {
 
     /// Whether this node fails requests that another node may serve: it is cut off, or at fault.
     fn is_stalled(&self) -> bool;
+
+    /// Returns the cluster's timeline, once that is final.
+    fn timeline(&self) -> Option<Timeline>;
 
     /// Returns the wall time that a majority of the nodes supports, in milliseconds since 1970.
     fn cluster_time_ms(&self) -> u64;

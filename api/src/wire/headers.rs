@@ -44,6 +44,9 @@ pub const TAKES_CALLS: HeaderName = HeaderName::from_static("rdb-takes-calls");
 /// Present in every response of a node that fails requests which another node may serve.
 pub const STALLED: HeaderName = HeaderName::from_static("rdb-stalled");
 
+/// A [`Timeline`](crate::timeline::Timeline): the node's, or the newest that the client has seen.
+pub const CLUSTER: HeaderName = HeaderName::from_static(crate::timeline::HEADER);
+
 /// The cluster's time in milliseconds since 1970, in the response to a readiness check.
 pub const TIME: HeaderName = HeaderName::from_static("rdb-time");
 

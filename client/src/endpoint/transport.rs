@@ -1,7 +1,9 @@
 //! Configures the HTTP connections of a client.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use api::timeline::NewestTimeline;
 use dial::tls;
 use http::HeaderValue;
 use hyper_util::client::legacy::Builder;
@@ -22,11 +24,12 @@ pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of a ping that waits behind an upload, in buffers that a slow link has to empty.
 const UPLOAD_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The credentials and TLS settings of all connections.
+/// What all connections share: TLS settings, credentials, and the newest cluster that responded.
 #[derive(Debug, Default)]
 pub(crate) struct Transport {
     pub(crate) tls: tls::Settings,
     pub(crate) bearer: Option<HeaderValue>,
+    pub(crate) timeline: Arc<NewestTimeline>,
 }
 
 impl Lane {

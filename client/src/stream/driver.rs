@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Applied;
+use api::timeline::NewestTimeline;
 use api::wire::kv;
 use api::wire::kv::kv_client::KvClient;
 use api::wire::kv::stream_answer::Result as StreamResult;
@@ -25,6 +26,7 @@ use crate::retry::{Budget, Decision, Policy, Progress, Trouble};
 use crate::settings::Settings;
 use crate::stream::connector::Connector;
 use crate::stream::pending::{LastFailure, PendingCall};
+use crate::timeline;
 use crate::trace::{Step, Trace};
 
 /// The most open calls at a time. A node executes no more than this for one stream.
@@ -54,6 +56,7 @@ pub(super) struct Driver {
     /// The random `rdb-client` name, which identifies this stream across connections.
     name: AsciiMetadataValue,
     bearer: Option<HeaderValue>,
+    timeline: NewestTimeline,
     /// The last sequence number that was assigned.
     sequence: u64,
     open: BTreeMap<u64, OpenCall>,
@@ -99,6 +102,7 @@ impl Driver {
             last_failure,
             name,
             bearer,
+            timeline: NewestTimeline::default(),
             sequence: 0,
             open: BTreeMap::new(),
             unsent: VecDeque::new(),
@@ -153,10 +157,13 @@ impl Driver {
         request.metadata_mut().insert("rdb-client", self.name.clone());
         let authorization = self.bearer.clone().map(|bearer| (AUTHORIZATION, bearer));
         request.metadata_mut().as_mut().extend(authorization);
+        timeline::send(&self.timeline, request.metadata_mut().as_mut());
 
         let mut client = KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let greeting = async {
-            let mut inbox = client.stream(request).await?.into_inner();
+            let response = client.stream(request).await?;
+            timeline::learn(&self.timeline, response.metadata().as_ref());
+            let mut inbox = response.into_inner();
             let greeting = inbox.message().await?;
             Ok::<_, Status>((inbox, greeting))
         };

@@ -226,6 +226,8 @@ struct RestoreArgs {
     tokens: restore::TokenFlags,
     #[command(flatten)]
     bump: BumpFlag,
+    #[command(flatten)]
+    copy: restore::CopyFlag,
     /// Succeed without reading SOURCE if the cluster exists, or if another node bootstraps it. The
     /// command can then run before every start of every node. It creates no administrator token,
     /// which would end up in a log.
@@ -366,6 +368,7 @@ fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
         drops_tokens: args.tokens.drop_tokens,
         creates_admin: !if_needed,
         bump: args.bump.bump_revision,
+        is_copy: args.copy.copy,
         into: args.into,
         skips_hash_check: args.skip_hash_check,
     };

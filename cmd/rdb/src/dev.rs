@@ -44,14 +44,14 @@ use crate::dev::plan::Plan;
 use crate::dev::roster::Roster;
 use crate::dev::supervisor::Supervisor;
 use crate::exit::{Exit, Failure};
-use crate::restore::TokenFlags;
+use crate::restore::{CopyFlag, TokenFlags};
 use crate::{output, runtime};
 
 /// The arguments of `rdb dev`. Omitted cluster options keep their values from the previous run in
 /// the same directory.
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("backup")
-    .args(["at", "cluster", "identity", "bump_revision", "keep_tokens", "drop_tokens"])
+    .args(["at", "cluster", "identity", "bump_revision", "keep_tokens", "drop_tokens", "copy"])
     .multiple(true)
     .requires("restore"))]
 pub struct DevArgs {
@@ -96,6 +96,9 @@ pub struct DevArgs {
     /// Where the restored revisions continue.
     #[command(flatten)]
     pub bump: BumpFlag,
+    /// Whether the restored cluster replaces that of the backup.
+    #[command(flatten)]
+    pub copy: CopyFlag,
     /// How long to wait for the cluster to come up.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
     pub timeout: Duration,

@@ -52,6 +52,8 @@ pub(crate) struct Options {
     pub(crate) creates_admin: bool,
     /// The value of `--bump-revision`.
     pub(crate) bump: Option<u64>,
+    /// Whether the new cluster runs beside the old one, instead of replacing it.
+    pub(crate) is_copy: bool,
     /// The collection for an etcd snapshot, if it is not the default.
     pub(crate) into: Option<String>,
     /// Whether an etcd snapshot may lack its checksum.
@@ -68,6 +70,15 @@ pub struct TokenFlags {
     /// Make the backup's tokens invalid.
     #[arg(long, conflicts_with = "keep_tokens")]
     pub(crate) drop_tokens: bool,
+}
+
+/// The flag that keeps a restore from replacing the backup's cluster.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct CopyFlag {
+    /// Create a copy, as for a drill. Clients that use it can still use the original, and it stores
+    /// no backups beside another cluster's.
+    #[arg(long)]
+    pub(crate) copy: bool,
 }
 
 /// Finds the backup that `source` and `args` select, and prints its choice within a destination.
@@ -154,7 +165,8 @@ impl Restore {
 
         let (sender, parts) = mpsc::channel(1);
         std::thread::spawn(move || read_parts(opened, rows, &sender));
-        let restored = control.restore(&manifest, extension.as_ref(), parts, options.bump).await;
+        let Options { bump, is_copy, .. } = options;
+        let restored = control.restore(&manifest, extension.as_ref(), parts, bump, is_copy).await;
         restored.map_err(Failure::cannot("restore"))?;
 
         let cluster = api::service::Monitor::status(control).cluster_id;

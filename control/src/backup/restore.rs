@@ -29,6 +29,7 @@ use api::backup::{Extension, Manifest, Restore};
 use api::limits::{CLOCK_TOLERANCE_MS, ENTRY_BYTES_MAX};
 use api::moves::{Cursor, End, MoveOp, Part};
 use api::reshard::Size;
+use api::timeline::RestoredAs;
 use api::wire::peer;
 use api::{
     CollectionId, Content, GroupId, MetaOperation, MoveId, Payload, ShardId, ShardSet, version,
@@ -89,14 +90,15 @@ impl Control {
     /// Loads a backup into the cluster that this node bootstraps, and then lets the cluster serve.
     ///
     /// `parts` yields the parts of the backup file in batches, or an error that aborts the restore.
-    /// `bump` is the value of `--bump-revision`. This waits indefinitely while nodes are missing or
-    /// out of space.
+    /// `bump` and `is_copy` are `--bump-revision` and `--copy`. This waits indefinitely while nodes
+    /// are missing or out of space.
     pub async fn restore(
         &self,
         manifest: &Manifest,
         extension: Option<&Extension>,
         parts: mpsc::Receiver<Result<Vec<Part>, String>>,
         bump: Option<u64>,
+        is_copy: bool,
     ) -> Result<(), String> {
         let cluster = &self.wait_for_bootstrap().await;
         // Several nodes may have been started with a backup, but the bootstrap adopts only one.
@@ -135,6 +137,10 @@ impl Control {
         if manifest.switch.is_some() {
             self.report_restore(cluster, manifest).await;
         }
+
+        let successor = RestoredAs::successor(manifest, clock_ms(cluster)?);
+        let mark = Restore::Mark(if is_copy { RestoredAs::Copy } else { successor });
+        self.restore_meta(cluster, mark).await?;
 
         // This step lets the cluster serve, so all groups must have their shards by now (Y3).
         self.restore_meta(cluster, Restore::Finish(manifest.switch)).await

@@ -20,10 +20,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use api::GroupId;
 use api::schedule::{NodeBackups, StoredBackup};
 use api::service::{Check, RequestError, Topic};
 use api::status::Diagnostics;
+use api::timeline::RestoredAs;
+use api::{ClusterId, GroupId};
 use archive::{
     Destination, ErrorKind, Overview, Policies, Policy, Recipient, Retention, STALL_TIMEOUT,
     StoreOptions, Stored,
@@ -73,6 +74,11 @@ enum ScheduleError {
     Retention(archive::Error),
     #[error("{0} encrypts the backups in this destination, so set backup.recipients here too")]
     Unencrypted(String),
+    #[error(
+        "this cluster is a copy, and the destination has the backups of cluster {0}; unset \
+         backup.to, or give the copy a destination of its own"
+    )]
+    Copy(ClusterId),
     #[error("cannot read the destination's credentials or CA within {STALL_TIMEOUT:?}")]
     Connect,
     #[error(transparent)]
@@ -164,7 +170,7 @@ impl Scheduler {
         while !self.is_due(node) {
             let has_conflicts = !self.status.borrow().conflicts.is_empty();
             if has_conflicts && checked_at.elapsed() >= CONFLICT_INTERVAL {
-                if let Ok(to) = self.connect().await {
+                if let Ok(to) = self.connect(cluster).await {
                     let _next_attempt_reports_errors = self.policies(node, cluster, &*to).await;
                 }
                 checked_at = Instant::now();
@@ -176,7 +182,7 @@ impl Scheduler {
     /// Takes a backup, unless the destination has one of the current period.
     async fn attempt(&self, control: &Control, cluster: &Cluster) -> Result<(), ScheduleError> {
         let node = &control.node;
-        let to = self.connect().await?;
+        let to = self.connect(cluster).await?;
         // A node that cannot even list its destination must not make the others wait.
         self.refresh(node, cluster, &*to).await?;
         let policies = self.policies(node, cluster, &*to).await?;
@@ -268,12 +274,22 @@ impl Scheduler {
         Ok(policies)
     }
 
-    async fn connect(&self) -> Result<Arc<dyn Destination>, ScheduleError> {
+    /// Opens the destination. A copy often has its original's settings, and must leave its
+    /// destination alone.
+    async fn connect(&self, cluster: &Cluster) -> Result<Arc<dyn Destination>, ScheduleError> {
         let connect = Arc::clone(&self.schedule.connect);
-        match timeout(STALL_TIMEOUT, disk::blocking::run(move || connect())).await {
-            Ok(Ok(connected)) => Ok(connected?),
-            _ => Err(ScheduleError::Connect),
+        let to = match timeout(STALL_TIMEOUT, disk::blocking::run(move || connect())).await {
+            Ok(Ok(connected)) => connected?,
+            _ => return Err(ScheduleError::Connect),
+        };
+
+        if cluster.topology().restored_as == Some(RestoredAs::Copy) {
+            let clusters = archive::clusters(&*to).await?;
+            if let Some(other) = clusters.into_iter().find(|id| *id != cluster.id) {
+                return Err(ScheduleError::Copy(other));
+            }
         }
+        Ok(to)
     }
 
     /// Updates the status from the destination. Backups that are dated after the current period do

@@ -41,7 +41,7 @@ pub use draft::Draft;
 pub use encryption::{Encryptor, Recipient};
 pub use error::{Error, ErrorKind};
 pub use identities::{Identities, Input};
-pub use listing::{Damaged, Listing, Overview, Unrecorded, list, overview};
+pub use listing::{Damaged, Listing, Overview, Unrecorded, clusters, list, overview};
 pub use location::Location;
 pub use policy::{Policies, Policy};
 pub use record::{Record, Stored};

@@ -90,6 +90,12 @@ pub async fn list(from: &dyn Destination, cluster: Option<ClusterId>) -> Result<
     Ok(listing)
 }
 
+/// Lists the clusters that have a folder in the destination.
+pub async fn clusters(from: &dyn Destination) -> Result<Vec<ClusterId>, Error> {
+    let folders = step("list", from, "", from.list("")).await?.folders;
+    Ok(folders.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
 /// What a schedule needs to know about its cluster's folder.
 #[derive(Clone, Debug)]
 pub struct Overview {

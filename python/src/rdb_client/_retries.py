@@ -9,6 +9,7 @@ from ._clock import Deadline, backoff
 from ._errors import AuthError, Error, OutcomeUnknown, Unavailable, rejection
 from ._http import Attempt, AttemptFailed, Request
 from ._settings import Settings
+from ._timeline import Timeline
 
 # Nodes remember an idempotency key for ten minutes. A later retry could run again.
 CALL_SECONDS_MAX = 540.0
@@ -32,7 +33,8 @@ NODE_SHARE = 0.8
 class Retries:
     """The attempts of one call. All of them have the same idempotency key."""
 
-    def __init__(self, request: Request, settings: Settings) -> None:
+    def __init__(self, request: Request, settings: Settings, timeline: Timeline) -> None:
+        self._timeline = timeline
         self._request = request
         self._settings = settings
         self._headers = _headers(request, settings)
@@ -57,6 +59,7 @@ class Retries:
 
         self._node_deadline = Deadline(NODE_SHARE * timeout)
         headers = self._headers | {
+            **self._timeline.headers(),
             "Host": address.endpoint.authority,
             "Rdb-Timeout-Ms": str(milliseconds(NODE_SHARE * timeout)),
         }

@@ -8,7 +8,7 @@ import pytest
 from cluster import PATIENCE_SECONDS
 from rdb_client import _addresses, _retries
 
-from ..relay import disconnect, forward, hang, reject, report_stall, trickle
+from ..relay import disconnect, forward, hang, pose_as_restored, reject, report_stall, trickle
 from ._adapter import rdb, together
 from .support import LONG, fails, until
 
@@ -44,6 +44,14 @@ async def test_calls_leave_a_stalled_node(relay, cluster, ca, name):
         for _ in range(3):
             await db.collection(name).get("a")
     assert len(relay.requests) == 1
+
+
+async def test_a_client_does_not_return_to_a_replaced_cluster(relay, cluster, ca, name):
+    relay.plan("", pose_as_restored)
+    async with rdb.connect([relay.url], ca=ca, timeout=2) as db:
+        await db.collection(name).get("a")
+        with pytest.raises(rdb.Unavailable, match="restart the client"):
+            await db.collection(name).get("a")
 
 
 async def test_calls_prefer_a_stalled_node_to_a_dead_one(relay, other_relay, ca, name):

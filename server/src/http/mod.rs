@@ -19,4 +19,5 @@ pub(crate) mod proxy;
 pub(crate) mod query;
 pub mod relayed;
 pub(crate) mod reply;
+pub(crate) mod timeline;
 pub(crate) mod trust;

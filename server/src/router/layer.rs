@@ -1,5 +1,5 @@
-//! The layer around the router. It checks a request's origin and transfer coding, gives it its
-//! [`RequestContext`], responds to preflights, and adds the headers that every response has.
+//! The layer around the router. It checks a request's origin, timeline and transfer coding, gives
+//! it its [`RequestContext`], responds to preflights, and adds the headers that every response has.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -70,8 +70,9 @@ impl ContextLayer {
     }
 
     fn context(&self, request: &Request, origin: &Origin) -> RequestContext {
-        let checked =
-            header::check_transfer_coding(request.headers()).and(origin.check(request.method()));
+        let checked = header::check_transfer_coding(request.headers())
+            .and(origin.check(request.method()))
+            .and(self.state.timeline.check(&*self.state.service, request.headers()));
         let over_limit = request.extensions().get().map(|Rejected(error)| error.clone());
 
         // A plaintext etcd listener rejects every page, whatever its host.
@@ -131,6 +132,7 @@ impl Future for ResponseFuture {
         let origin = std::mem::replace(&mut self.origin, Origin::Same);
         origin.annotate(headers, &self.layer.state.options.allowed_origins);
         headers.insert(header::SERVED_BY, self.layer.state.served_by.clone());
+        self.layer.state.timeline.annotate(&*self.layer.state.service, headers);
         if self.layer.state.service.is_stalled() {
             headers.insert(STALLED, HeaderValue::from_static("true"));
         }

@@ -38,6 +38,7 @@ impl MetaState {
                 .collect(),
             tokens: auth.tokens.values().map(|token| Token::clone(token)).collect(),
             certificates: auth.certificates.clone(),
+            timeline: self.topology.timeline(),
         }
     }
 
@@ -112,6 +113,12 @@ pub(super) fn run(state: &mut MetaState, step: &Restore) -> Step {
             auth.certificates.extend(all.iter().cloned());
             let parts = all.iter().map(|(name, _)| AuthPart::Certificate(name.clone()));
             changes.extend(parts.map(MetaChange::Auth));
+        }
+        Restore::Mark(restored_as) => {
+            let topology = Arc::make_mut(&mut state.topology);
+            topology.restored_as = Some(*restored_as);
+            topology.version += 1;
+            changes.push(MetaChange::Topology);
         }
         Restore::Finish(switch) => {
             let topology = Arc::make_mut(&mut state.topology);

@@ -257,6 +257,7 @@ mod tests {
             source: cli::backup::SourceArgs::default(),
             tokens: crate::restore::TokenFlags::default(),
             bump: cli::backup::BumpFlag::default(),
+            copy: crate::restore::CopyFlag::default(),
             timeout: Duration::ZERO,
             program: Some("/bin/rdb".into()),
         }

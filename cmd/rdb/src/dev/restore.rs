@@ -23,6 +23,7 @@ pub(super) fn prepare(args: &DevArgs) -> Result<Option<Vec<OsString>>, Failure> 
     let mut arguments = args.source.access_flags();
     arguments.extend(args.tokens.drop_tokens.then(|| OsString::from("--drop-tokens")));
     arguments.extend(args.bump.bump_revision.map(|bump| format!("--bump-revision={bump}").into()));
+    arguments.extend(args.copy.copy.then(|| OsString::from("--copy")));
     arguments.push("--".into());
     arguments.push(if source.is_chosen() { source.to_string().into() } else { named.into() });
     Ok(Some(arguments))

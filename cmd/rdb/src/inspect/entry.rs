@@ -122,6 +122,7 @@ fn command(group: GroupId, encoded: &Bytes) -> Result<String, Malformed> {
             MetaOperation::Restore(Restore::Jump(version)) => {
                 format!("restore with versions above {version}")
             }
+            MetaOperation::Restore(Restore::Mark(role)) => format!("restore as {role:?}"),
             MetaOperation::Restore(_) => {
                 "restore collections, settings, roles or tokens".to_owned()
             }

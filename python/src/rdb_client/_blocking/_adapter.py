@@ -163,6 +163,7 @@ class Body:
     def __init__(self, connection: socket.socket, response: HTTPResponse) -> None:
         self._socket = connection
         self._response = response
+        self.headers = response.headers
         self._chunks: queue.SimpleQueue[bytes] = queue.SimpleQueue()
         # The thread stays one chunk ahead of the consumer.
         self._demand = threading.Semaphore()

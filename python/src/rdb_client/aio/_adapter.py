@@ -189,6 +189,7 @@ class Body:
     def __init__(self, response: aiohttp.ClientResponse, release: ExitStack) -> None:
         self._response = response
         self._release = release
+        self.headers = response.headers
 
     async def read(self, timeout: float) -> bytes | None:
         """Returns the next bytes, which are empty at the end, or `None` after the timeout."""

@@ -12,6 +12,7 @@ from .._clock import Deadline, now
 from .._errors import Error, Rejected
 from .._http import Attempt, AttemptFailed, NotConnected, Request, Response
 from .._settings import Settings
+from .._timeline import HEADER, Timeline
 from ._adapter import Body, Returned, Transport, resolve, sleep, wait_for
 from ._dial import Dial, DialFailed
 
@@ -41,6 +42,7 @@ class Session:
         self.settings = settings
         self.is_closed = False
         self.responses = 0
+        self.timeline = Timeline()
         self._has_disconnected = False
         self.hashed_collections: set[str] = set()
         # A forked child leaves the entry of its parent alone, which still uses those connections.
@@ -61,7 +63,7 @@ class Session:
 
     async def retry(self, request: Request, run: Callable[[Attempt], Returned[T]]) -> T:
         """Runs attempts until one does not raise `AttemptFailed`, or the call fails."""
-        retries = _retries.Retries(request, self.settings)
+        retries = _retries.Retries(request, self.settings, self.timeline)
         addresses = self.resources.addresses
         while True:
             # The wait for a turn is not the node's fault, so it is no part of the attempt.
@@ -194,6 +196,7 @@ class Session:
 
     async def _send_once(self, attempt: Attempt) -> Response:
         response = await self.resources.transport.send(attempt)
+        self.timeline.learn(response.headers.get(HEADER))
         self.resources.addresses.record_response(attempt.address)
         if "Rdb-Stalled" in response.headers:
             self.resources.addresses.record_error(attempt.address)

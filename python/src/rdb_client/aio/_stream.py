@@ -6,6 +6,7 @@ from .._clock import Deadline
 from .._errors import Unavailable, rejection
 from .._http import Attempt, AttemptFailed, Request, parse_object
 from .._rows import Json
+from .._timeline import HEADER
 from ._adapter import Body
 from ._session import Session
 
@@ -27,7 +28,9 @@ class Stream:
     @classmethod
     async def open(cls, session: Session, target: str) -> "Stream":
         async def open_once(attempt: Attempt) -> "Stream":
-            return cls(session, attempt, await session.resources.transport.open(attempt))
+            body = await session.resources.transport.open(attempt)
+            session.timeline.learn(body.headers.get(HEADER))
+            return cls(session, attempt, body)
 
         return await session.retry(Request("GET", target, lane="waits"), open_once)
 

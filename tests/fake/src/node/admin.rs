@@ -15,7 +15,8 @@ use api::service::{
 use api::snapshot::{Goal, SnapshotRequested};
 use api::stall::CutOff;
 use api::status::{Diagnostics, GroupStatus, Status};
-use api::{GroupId, MetaOperation};
+use api::timeline::Timeline;
+use api::{ClusterId, GroupId, MetaOperation};
 use bytes::Bytes;
 
 use super::Fake;
@@ -189,6 +190,10 @@ impl Monitor for Fake {
 
     fn is_stalled(&self) -> bool {
         self.cut_off().is_some()
+    }
+
+    fn timeline(&self) -> Option<Timeline> {
+        Some(Timeline { cluster: ClusterId::default(), number: 0 })
     }
 
     fn cluster_time_ms(&self) -> u64 {
