@@ -4,7 +4,7 @@
 # Every run remembers the RDB_BACKUP_* variables, so that omitting one never turns backups or their
 # encryption off. S3 keys reach the nodes in a file, which `docker inspect` does not show.
 
-readonly backup_settings=(TO EVERY OFFSET KEEP_LAST KEEP_DAILY PRUNE RECIPIENTS
+readonly backup_settings=(TO CONTINUOUS EVERY OFFSET KEEP_LAST KEEP_DAILY PRUNE RECIPIENTS
     S3_ENDPOINT S3_REGION S3_CA S3_CREDENTIALS S3_ADDRESSING S3_ENCRYPTION S3_KMS_KEY)
 readonly aws_variables=(AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN)
 

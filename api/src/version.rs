@@ -40,6 +40,9 @@ pub const TENANT_RULES: u32 = 7;
 /// From this version on, the audit log has the acts outside of the meta group.
 pub const REPORTED_ACTS: u32 = 7;
 
+/// From this version on, nodes archive the logs if `backup.continuous` is set.
+pub const CONTINUOUS_BACKUP: u32 = 7;
+
 /// The highest version of this release. Use [`latest`], which tests can raise.
 pub const LATEST: u32 = 7;
 

@@ -8,7 +8,7 @@
 //! `*` if access control is enabled. `rdbctl backup` uses them to write a backup file.
 
 pub use api::backup::{Backup, BackupId, Extension, Spool};
-pub use api::schedule::{Backups, NodeBackups, StoredBackup};
+pub use api::schedule::{Backups, ContinuousBackup, NodeBackups, StoredBackup};
 use bytes::Bytes;
 use http::Method;
 

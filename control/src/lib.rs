@@ -15,11 +15,12 @@
 //! * `bootstrap` writes a new cluster's first state.
 //! * `upgrade` raises the cluster version, once an upgrade no longer needs its way back.
 //!   `minimum_version` raises that of old data before a node serves.
-//! * `backup` copies the whole cluster as of one instant, also on a schedule, and restores a copy.
+//! * `backup` copies the whole cluster as of one instant, also on a schedule, archives its logs,
+//!   and restores a copy.
 //! * `auth` keeps this node's copy of the roles and tokens fresh.
 //!
 //! [`recovery`] runs without a node. It builds a backup from the surviving data directories of a
-//! cluster that has lost its majority.
+//! cluster that has lost its majority, or from its archived logs.
 
 mod auth;
 mod backup;
@@ -46,8 +47,9 @@ use node::{Node, Router};
 
 use crate::auth::AuthState;
 use crate::auth::acts::Reports;
+use crate::backup::continuous::RecoveryPoint;
 use crate::backup::schedule::Scheduler;
-use crate::backup::schedule::turn::Ticket;
+use crate::backup::schedule::turn::Tickets;
 use crate::backup::spool::Spools;
 use crate::coordination::count::RecentCounts;
 use crate::coordination::renewals::Renewals;
@@ -66,7 +68,8 @@ pub struct Control {
     acts: Reports,
     spools: Arc<Spools>,
     scheduler: OnceLock<Scheduler>,
-    ticket: Arc<Ticket>,
+    tickets: Arc<Tickets>,
+    recovery_point: Arc<RecoveryPoint>,
     feeds: Arc<Feeds>,
     counts: RecentCounts,
     renewals: Renewals,
@@ -89,7 +92,8 @@ impl Control {
             acts: Reports::default(),
             spools,
             scheduler: OnceLock::new(),
-            ticket: Arc::default(),
+            tickets: Arc::default(),
+            recovery_point: Arc::default(),
             feeds: Arc::default(),
             counts: RecentCounts::default(),
             renewals: Renewals::default(),

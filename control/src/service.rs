@@ -128,7 +128,7 @@ impl Monitor for Control {
         diagnostics.low_space_histories = self.maintenance_warnings.low_space.names();
         diagnostics.waiting_leases = self.maintenance_warnings.waiting_leases.names();
         diagnostics.quotas = quotas::usages(&self.router);
-        diagnostics.backups = self.scheduler.get().map(|scheduler| scheduler.status(&self.node));
+        diagnostics.backups = self.scheduler.get().map(|scheduler| scheduler.status(self));
         if let Some(cluster) = self.node.member.get() {
             diagnostics.placement = placement::overview::placement(cluster);
             diagnostics.open_upgrade = self.upgrade_wait.report(&self.node, cluster);

@@ -35,8 +35,11 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Control {
     /// Starts the node and its control plane. They run until [`node::Node::stop`].
     pub fn start(self: &Arc<Self>) {
-        let backup =
-            BackupService { spools: Arc::clone(&self.spools), ticket: Arc::clone(&self.ticket) };
+        let backup = BackupService {
+            spools: Arc::clone(&self.spools),
+            tickets: Arc::clone(&self.tickets),
+            recovery_point: Arc::clone(&self.recovery_point),
+        };
         let backup = BackupServer::new(backup).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let sharding = ShardingServer::new(ShardingService(Arc::clone(&self.node)));
         let monitoring = MonitoringServer::new(MonitoringService {

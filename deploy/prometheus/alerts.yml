@@ -391,6 +391,21 @@ groups:
           description: No scheduled backup has succeeded for two periods. Run rdbctl backups status.
           runbook: docs/operations/troubleshooting.md#a-backup-is-overdue
 
+      - alert: RdbRecoveryPointOld
+        # If no node knows a recovery point, the time counts from the start of the first node.
+        expr: |
+          time() - (
+            max by (cluster, namespace, service) (rdb_backup_recovery_point_timestamp_seconds > 0)
+            or min by (cluster, namespace, service) (rdb_server_start_timestamp_seconds and rdb_backup_continuous == 1)
+          ) > 120
+        for: 3m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The continuous backup is behind
+          description: Losing the site would cost minutes of writes. Run rdbctl backups status.
+          runbook: docs/operations/troubleshooting.md#the-continuous-backup-is-behind
+
       - alert: RdbFsyncSlow
         expr: |
           histogram_quantile(0.99, sum by (cluster, namespace, service, instance, le) (rate(rdb_wal_fsync_duration_seconds_bucket[5m]))) > 0.1

@@ -615,6 +615,31 @@ tests:
               description: No scheduled backup has succeeded for two periods. Run rdbctl backups status.
               runbook: docs/operations/troubleshooting.md#a-backup-is-overdue
 
+  - name: the continuous backup starts, and stops for a while
+    interval: 1m
+    input_series:
+      - series: 'rdb_backup_recovery_point_timestamp_seconds{instance="n0"}'
+        values: '0x9 600+60x9 1140x9 1800+60x9'
+      - series: 'rdb_backup_continuous{instance="n0"}'
+        values: '1x39'
+      - series: 'rdb_server_start_timestamp_seconds{instance="n0"}'
+        values: '0x39'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RdbRecoveryPointOld", alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{ labels: "{}", value: 1 }]
+    alert_rule_test:
+      - { eval_time: 19m, alertname: RdbRecoveryPointOld }
+      - { eval_time: 35m, alertname: RdbRecoveryPointOld }
+      - eval_time: 28m
+        alertname: RdbRecoveryPointOld
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: The continuous backup is behind
+              description: Losing the site would cost minutes of writes. Run rdbctl backups status.
+              runbook: docs/operations/troubleshooting.md#the-continuous-backup-is-behind
+
   - name: moves keep failing
     interval: 1m
     input_series:

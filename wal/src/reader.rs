@@ -89,7 +89,7 @@ where
 
     /// Reads the entries of the range that the log holds. Returns as many as fit into `bytes_max`,
     /// but at least one.
-    async fn read(&self, requested: Range<u64>, bytes_max: usize) -> io::Result<Vec<C::Entry>> {
+    pub async fn read(&self, requested: Range<u64>, bytes_max: usize) -> io::Result<Vec<C::Entry>> {
         loop {
             if let Some(entries) = self.try_read(&requested, bytes_max).await? {
                 return Ok(entries);

@@ -48,6 +48,25 @@ pub struct NodeBackups {
     /// How the retention or the encryption of other nodes with this destination differs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<String>,
+    /// The state of the continuous backup, if the node has `backup.continuous`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous: Option<ContinuousBackup>,
+}
+
+/// What one node knows about the archiving of the logs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ContinuousBackup {
+    /// The destination has every write that was acknowledged before this time, in milliseconds
+    /// since 1970.
+    pub recovery_point_ms: Option<u64>,
+    /// Whether that is over a minute ago, or without it the start of the node.
+    pub behind: bool,
+    /// Whether it is this node's turn to archive.
+    pub archiving: bool,
+    /// Why the node cannot archive, if no other has done so since.
+    pub error: Option<String>,
 }
 
 /// A backup that was written to a destination and read back.
@@ -86,6 +105,12 @@ impl Backups {
         let mut newest = BTreeMap::new();
         newest.extend(nodes.into_iter().map(|node| (&node.to, node)));
         newest.into_values().collect()
+    }
+
+    /// Returns the report with the latest recovery point, if any node has `backup.continuous`.
+    pub fn continuous(&self) -> Option<&ContinuousBackup> {
+        let reports = self.nodes.iter().filter_map(|node| node.continuous.as_ref());
+        reports.max_by_key(|report| (report.recovery_point_ms, report.behind))
     }
 
     /// Whether no reachable node takes backups.

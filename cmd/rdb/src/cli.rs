@@ -19,6 +19,7 @@ use crate::inspect::{self, InspectArgs};
 use crate::ownership::{keep_owner, other_owner};
 use crate::pause::{self, PauseArgs};
 use crate::recover::{self, RecoverArgs};
+use crate::restore::selected::{self, Selected};
 use crate::{node, output, preflight, rebuild, restore, scratch, signals, telemetry};
 
 const EXAMPLES: &str = "\
@@ -316,10 +317,13 @@ fn execute(command: Command) -> Result<Exit, Failure> {
         Command::Recover { args, flags } => {
             let (merged, _) = config::merged(flags.clone()).map_err(usage_error)?;
             let recipients = config::check::recipients(&merged);
+            let s3 = config::check::s3_options(&merged);
             if !args.bootstraps() {
-                return recover::run(&args, None, recipients);
+                return recover::run(&args, None, recipients, s3);
             }
-            keep_owner(configure(flags)?, |config| recover::run(&args, Some(config), recipients))
+            keep_owner(configure(flags)?, |config| {
+                recover::run(&args, Some(config), recipients, s3)
+            })
         }
         Command::Pause(args) => pause::run(&args),
         Command::Certs(args) => certs::run(&args),
@@ -379,8 +383,9 @@ fn run_restore(config: Config, args: RestoreArgs) -> Result<Exit, Failure> {
     if backup.as_os_str() == "-" {
         return restore::stdin::run(config, &source, options);
     }
-    let source = restore::resolve(&backup, &source, config.s3.clone())?;
-    restore::run(config, source, options)
+    let choice = selected::choose(&backup, &source, config.s3.clone())?;
+    let selected = Selected::new(choice, &config.node.data)?;
+    restore::run(config, selected.source.clone(), options)
 }
 
 fn parse_collection(name: &str) -> Result<String, String> {

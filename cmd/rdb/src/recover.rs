@@ -1,17 +1,21 @@
 //! `rdb recover`: builds a backup from the surviving nodes of a cluster that has lost its majority,
-//! and restores it.
+//! or from a continuous backup, and restores it.
 //!
 //! [`control::recovery`] builds the backup. This module has the flags, the prompt and the report.
 
+use std::cell::RefCell;
 use std::fmt::Arguments;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use api::backup::BackupId;
-use archive::{Encryptor, Location, Recipient, Source, SourceOptions};
+use archive::log::Replay;
+use archive::{Encryptor, Location, Recipient, S3Options, Source, SourceOptions};
 use clap::Args;
+use cli::backup::SourceArgs;
+use cli::progress::Progress;
 use control::recovery::{RecoveredGroup, RecoveryError, RecoveryLog, Remains, Salvage, Survivor};
 use disk::fault::OrFault;
 use serde_json::json;
@@ -26,7 +30,8 @@ use crate::{output, restore};
 /// The arguments of `rdb recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The surviving data directories, or copies of them. They are not modified.
+    /// The surviving data directories, or copies of them, or the destination of a continuous
+    /// backup. They are not modified.
     #[arg(value_name = "DIR", required = true)]
     directories: Vec<PathBuf>,
     /// Only report how recent each group's data is, and what is lost.
@@ -42,6 +47,8 @@ pub(crate) struct RecoverArgs {
     /// Confirm that the other nodes are permanently gone, instead of being prompted.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     tokens: restore::TokenFlags,
     #[command(flatten)]
@@ -63,11 +70,21 @@ impl RecoverArgs {
 }
 
 /// Prints the messages of a recovery.
-struct Stderr;
+pub(crate) struct Stderr(RefCell<Progress>);
+
+impl Default for Stderr {
+    fn default() -> Self {
+        Self(RefCell::new(output::progress_lines()))
+    }
+}
 
 impl RecoveryLog for Stderr {
     fn progress(&self, message: Arguments<'_>) {
         output::progress(message);
+    }
+
+    fn count(&self, message: &dyn Fn() -> String) {
+        self.0.borrow_mut().count(message);
     }
 
     fn warning(&self, message: Arguments<'_>) {
@@ -79,20 +96,78 @@ impl From<RecoveryError> for Failure {
     fn from(error: RecoveryError) -> Self {
         match error {
             RecoveryError::Fault(fault) => fault.into(),
+            RecoveryError::Archive(error) => error.into(),
             unusable => Self::refused(unusable),
         }
     }
 }
 
 /// Writes a backup from the survivors, encrypted to any `recipients`. If `config` is given,
-/// restores it with that node, unless the report shows a loss.
+/// restores it with that node, unless the report shows a loss. `s3` has the defaults of the flags.
 pub(crate) fn run(
     args: &RecoverArgs,
     config: Option<Config>,
     mut recipients: Vec<Recipient>,
+    s3: S3Options,
 ) -> Result<Exit, Failure> {
     let file = args.file.display();
-    let data = config.as_ref().map(|config| &config.node.data);
+    check_arguments(args, config.as_ref())?;
+    let replay = find_log(args, s3)?;
+    let is_replay = replay.is_some();
+
+    let scratch =
+        if args.is_to_stdout() { Scratch::in_temp_dir()? } else { Scratch::beside(&args.file)? };
+    let salvage = match replay {
+        Some(replay) => Salvage::from_log(replay, &scratch.path, &Stderr::default())?,
+        None => salvage_survivors(&args.directories, &scratch.path)?,
+    };
+    // The backup, or the token that a restore prints, must be the only output on stdout.
+    let needs_stdout = args.bootstraps() || (args.is_to_stdout() && !args.dry_run);
+    let show = if needs_stdout { output::progress } else { output::data };
+    show(report(&salvage, args.output));
+    let is_complete = salvage.is_complete();
+    let lack = if is_replay { "the log lacks data" } else { "the survivors lack data" };
+    if args.dry_run {
+        let incomplete = Failure::refused(format!("{lack}; a backup would be incomplete"));
+        return if is_complete { Ok(Exit::Success) } else { Err(incomplete) };
+    }
+    // A file from the log is also taken while the cluster runs, to get one collection back.
+    if !is_replay || args.bootstraps() {
+        confirm(args.yes, &salvage.others())?;
+    }
+
+    let (own_key, identities) = recipients.first().map(Recipient::ephemeral).unzip();
+    recipients.extend(own_key);
+    if args.is_to_stdout() {
+        write(&salvage, &recipients, io::stdout())?;
+    } else {
+        save(&salvage, &recipients, &scratch.path.join("backup"), &args.file)?;
+    }
+    drop((salvage, scratch));
+    let encrypted = if recipients.is_empty() { "" } else { ", encrypted to backup.recipients" };
+    output::progress(format_args!("wrote {file}{encrypted}"));
+    if !is_complete {
+        return Err(Failure::refused(format!(
+            "{lack}, so the backup is incomplete and was not restored\n\
+             hint: to accept the losses in the report, run `rdb restore {file}`"
+        )));
+    }
+
+    let Some(config) = config else { return Ok(Exit::Success) };
+    let options =
+        SourceOptions { identities: identities.unwrap_or_default(), ..Default::default() };
+    let source = Source::resolve(&Location::Path(args.file.clone()), options)?;
+    let options = restore::Options {
+        drops_tokens: args.tokens.drop_tokens,
+        creates_admin: true,
+        bump: args.bump.bump_revision,
+        ..restore::Options::default()
+    };
+    restore::run(config, source, options)
+}
+
+fn check_arguments(args: &RecoverArgs, config: Option<&Config>) -> Result<(), Failure> {
+    let data = config.map(|config| &config.node.data);
     if let Some(data) = data.filter(|data| data.join("identity").exists()) {
         return Err(Failure::refused(format!(
             "data directory {} already holds a node; move it elsewhere, and pass it as a survivor",
@@ -109,56 +184,45 @@ pub(crate) fn run(
         return Err(Failure::usage("stdout is a terminal; write to a file or a pipe"));
     }
     if !args.dry_run && !args.is_to_stdout() && args.file.exists() {
+        let file = args.file.display();
         return Err(Failure::usage(format!(
             "{file} already exists; continue with `rdb restore {file}`, or use a different --file"
         )));
     }
+    Ok(())
+}
 
-    let scratch =
-        if args.is_to_stdout() { Scratch::in_temp_dir()? } else { Scratch::beside(&args.file)? };
-    let survivors = args.directories.iter().map(|directory| stopped_survivor(directory));
-    let remains = Remains::read(survivors.collect::<Result<_, _>>()?, &scratch.path, &Stderr)?;
-    let salvage = Salvage::new(remains, BackupId(rand::random()))?;
-    // The backup, or the token that a restore prints, must be the only output on stdout.
-    let needs_stdout = args.bootstraps() || (args.is_to_stdout() && !args.dry_run);
-    let show = if needs_stdout { output::progress } else { output::data };
-    show(report(&salvage, args.output));
-    let is_complete =
-        salvage.losses.is_empty() && salvage.lost.is_empty() && salvage.nameless_rows == 0;
-    if args.dry_run {
-        let incomplete = Failure::refused("the survivors lack data; a backup would be incomplete");
-        return if is_complete { Ok(Exit::Success) } else { Err(incomplete) };
-    }
-    confirm(args.yes, &salvage.others())?;
-
-    let (own_key, identities) = recipients.first().map(Recipient::ephemeral).unzip();
-    recipients.extend(own_key);
-    if args.is_to_stdout() {
-        write(&salvage, &recipients, io::stdout())?;
-    } else {
-        save(&salvage, &recipients, &scratch.path.join("backup"), &args.file)?;
-    }
-    drop((salvage, scratch));
-    let encrypted = if recipients.is_empty() { "" } else { ", encrypted to backup.recipients" };
-    output::progress(format_args!("wrote {file}{encrypted}"));
-    if !is_complete {
-        return Err(Failure::refused(format!(
-            "the survivors lack data, so the backup is incomplete and was not restored\n\
-             hint: to accept the losses in the report, run `rdb restore {file}`"
-        )));
-    }
-
-    let Some(config) = config else { return Ok(Exit::Success) };
-    let options =
-        SourceOptions { identities: identities.unwrap_or_default(), ..Default::default() };
-    let source = Source::resolve(&Location::Path(args.file.clone()), options)?;
-    let options = restore::Options {
-        drops_tokens: args.tokens.drop_tokens,
-        creates_admin: true,
-        bump: args.bump.bump_revision,
-        ..restore::Options::default()
+/// Returns the instant to replay, if the one argument is the destination of a continuous backup.
+fn find_log(args: &RecoverArgs, s3: S3Options) -> Result<Option<Replay>, Failure> {
+    let no_log = || {
+        Failure::usage(
+            "found no continuous backup; pass one destination that has had backup.continuous, and \
+             use `rdb restore` for its ordinary backups",
+        )
     };
-    restore::run(config, source, options)
+    let location = match &args.directories[..] {
+        [only] => Location::from_path(only)?,
+        _ if args.source.has_selection() => return Err(no_log()),
+        _ => return Ok(None),
+    };
+    let is_destination = args.source.has_selection() || !matches!(location, Location::Path(_));
+    if let Location::Path(path) = &location
+        && !is_destination
+        && fs::read_dir(path).is_err()
+    {
+        return Ok(None);
+    }
+
+    let options = args.source.options(s3)?;
+    let replay = Replay::choose(location.connect(&options.s3)?, &options, None)?;
+    replay.iter().for_each(|replay| output::progress(format_args!("using {replay}")));
+    if replay.is_none() && is_destination { Err(no_log()) } else { Ok(replay) }
+}
+
+fn salvage_survivors(directories: &[PathBuf], scratch: &Path) -> Result<Salvage, Failure> {
+    let survivors = directories.iter().map(|directory| stopped_survivor(directory));
+    let remains = Remains::read(survivors.collect::<Result<_, _>>()?, scratch, &Stderr::default())?;
+    Ok(Salvage::new(remains, BackupId(rand::random()))?)
 }
 
 /// Opens a survivor's directory, unless a node is using it.
@@ -221,7 +285,11 @@ fn save(
     Ok(disk::file::rename_durably(draft, &std::path::absolute(file).or_fault("find", file)?)?)
 }
 
-fn write(salvage: &Salvage, recipients: &[Recipient], to: impl Write) -> Result<(), Failure> {
+pub(crate) fn write(
+    salvage: &Salvage,
+    recipients: &[Recipient],
+    to: impl Write,
+) -> Result<(), Failure> {
     let mut progress = output::progress_lines();
     let count = |rows| progress.count(|| format!("saved {rows} rows"));
     let mut encryptor =

@@ -4,6 +4,7 @@
 mod contents;
 mod etcd;
 pub(crate) mod if_needed;
+pub(crate) mod selected;
 pub(crate) mod stdin;
 
 use std::path::Path;
@@ -11,9 +12,8 @@ use std::path::Path;
 use api::RowKind;
 use api::auth::{ADMIN, Token, TokenHash};
 use api::moves::{MovedRow, Part};
-use archive::{ErrorKind, S3Options, Source};
+use archive::{ErrorKind, Source};
 use clap::Args;
-use cli::backup::SourceArgs;
 use control::Control;
 use raft::host::clock::{Clock, SystemClock};
 use tokio::sync::{mpsc, oneshot};
@@ -81,17 +81,6 @@ pub struct CopyFlag {
     pub(crate) copy: bool,
 }
 
-/// Finds the backup that `source` and `args` select, and prints its choice within a destination.
-/// `s3` has the defaults of the S3 flags.
-pub(crate) fn resolve(source: &Path, args: &SourceArgs, s3: S3Options) -> Result<Source, Failure> {
-    let source = args.resolve(source, s3)?;
-    if source.is_chosen() {
-        output::progress(format_args!("using {source}"));
-    }
-    source.newer_clusters().iter().for_each(output::warning);
-    Ok(source)
-}
-
 /// Bootstraps a cluster from the backup, using the node that `config` describes.
 pub(crate) fn run(mut config: Config, source: Source, options: Options) -> Result<Exit, Failure> {
     if config.node.groups == 0 {
@@ -135,7 +124,7 @@ impl From<archive::Error> for Failure {
             ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Ambiguous | ErrorKind::Denied => {
                 Exit::Usage
             }
-            ErrorKind::Identity | ErrorKind::Damaged => Exit::Refused,
+            ErrorKind::Identity | ErrorKind::Damaged | ErrorKind::Gap => Exit::Refused,
             ErrorKind::Full | ErrorKind::Stalled | ErrorKind::Io => Exit::Failure,
         };
         Self::new(exit, format!("{error}\nhint: {}", error.advice()))

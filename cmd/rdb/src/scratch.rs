@@ -37,6 +37,8 @@ impl Scratch {
         let mut signals = StopSignals::listen();
         let runtime = runtime::current_thread()?;
         let path = path(file);
+        // In a container, a process that was killed had the same pid.
+        remove(&path);
         fs::DirBuilder::new().mode(0o700).create(&path).or_fault("create directory", &path)?;
         let dropped = CancellationToken::new();
         let file = file.to_owned();

@@ -3,7 +3,8 @@
 use std::fmt::{self, Display};
 use std::path::Path;
 
-use archive::{ErrorKind, Input, S3Options, Source};
+use api::auth::audit::time_text;
+use archive::{Choice, ErrorKind, Input, Location, S3Options, Source};
 use backup::Reader;
 use cli::backup::SourceArgs;
 
@@ -17,19 +18,44 @@ pub(crate) struct BackupSource(Source);
 
 impl BackupSource {
     /// Finds the backup that `source` and `args` select. Prints its choice within a destination.
+    /// Fails if a continuous backup has newer data, which only `rdb` can replay (Y9).
     pub(crate) fn resolve(
         source: &Path,
         args: &SourceArgs,
         verbosity: Verbosity,
     ) -> Result<Self, CommandError> {
-        let source = args.resolve(source, S3Options::default())?;
+        let (replay, backup) = match args.choose(source, S3Options::default())? {
+            Choice::Backup(backup) => return Ok(Self::announce(backup, verbosity)),
+            Choice::Log(replay, backup) => (replay, backup),
+        };
+
+        let mut hint = format!(
+            "write a backup file with `rdb recover {} --at {} --only-file`, and name that file",
+            source.display(),
+            time_text(replay.time_ms),
+        );
+        hint.extend(backup.map(|backup| format!(", or the older backup {backup}")));
+        Err(usage(format!("{replay} is newer than any backup file up to then"), &hint))
+    }
+
+    /// Like [`Self::resolve`], but ignores a continuous backup.
+    pub(crate) fn resolve_file(
+        source: &Path,
+        args: &SourceArgs,
+        verbosity: Verbosity,
+    ) -> Result<Self, CommandError> {
+        let options = args.options(S3Options::default())?;
+        Ok(Self::announce(Source::resolve(&Location::from_path(source)?, options)?, verbosity))
+    }
+
+    fn announce(source: Source, verbosity: Verbosity) -> Self {
         if source.is_chosen() {
             output::progress(verbosity).note(&format!("using {source}"));
         }
         for newer in source.newer_clusters() {
             output::note(format_args!("warning: {newer}"));
         }
-        Ok(Self(source))
+        Self(source)
     }
 
     /// Returns the decrypted bytes of the backup.

@@ -50,6 +50,7 @@ import { json } from "./http.js";
  * @property {number} every_ms
  * @property {boolean} overdue
  * @property {{taken_ms: number, rows: number, file_bytes: number, encrypted: boolean} | null} last
+ * @property {{recovery_point_ms: number | null, behind: boolean}} [continuous]
  */
 
 /**

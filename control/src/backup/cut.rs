@@ -226,7 +226,7 @@ pub(super) async fn bounded<T>(
     within(Timeouts::for_node(node).response, call).await
 }
 
-async fn within<T>(
+pub(super) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {

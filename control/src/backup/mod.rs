@@ -3,9 +3,11 @@
 //! * `cut`: any node coordinates the groups to capture their states at one instant.
 //! * `spool`: each group's leader copies its state to a local file, which the client then fetches.
 //! * `schedule`: a node takes backups by itself, and stores them in a destination.
+//! * `continuous`: one node at a time stores the new entries of all logs in that destination.
 //! * `etcd`: streams one ordered collection from a spool, in etcd's file format.
 //! * `restore`: an initial member of a new cluster loads each group's shards, as a move would.
 
+pub(crate) mod continuous;
 mod cut;
 mod etcd;
 mod restore;
@@ -26,8 +28,10 @@ use api::wire::peer::backup_client::BackupClient;
 use api::wire::peer::backup_server::Backup;
 use api::{GroupId, NodeId};
 
-use self::schedule::turn::Ticket;
+use self::continuous::{RecoveryPoint, source};
+use self::schedule::turn::Tickets;
 use self::spool::Spools;
+use raft::consensus::message;
 use raft::group::view::Cluster;
 use raft::transport::peers::{MESSAGE_BYTES_MAX, Peer};
 
@@ -37,7 +41,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Serves the backup and restore requests of other nodes.
 pub(crate) struct BackupService {
     pub(crate) spools: Arc<Spools>,
-    pub(crate) ticket: Arc<Ticket>,
+    pub(crate) tickets: Arc<Tickets>,
+    pub(crate) recovery_point: Arc<RecoveryPoint>,
 }
 
 #[tonic::async_trait]
@@ -93,7 +98,35 @@ impl Backup for BackupService {
         request: Request<peer::Route>,
     ) -> Result<Response<peer::TicketResponse>, Status> {
         self.spools.node.groups.group(&request, |route| Some(route))?;
-        Ok(Response::new(peer::TicketResponse { number: self.ticket.number() }))
+        Ok(Response::new(self.tickets.numbers()))
+    }
+
+    async fn confirm_end(
+        &self,
+        request: Request<peer::Route>,
+    ) -> Result<Response<peer::LogEnd>, Status> {
+        let group = self.spools.node.groups.group(&request, |route| Some(route))?;
+        source::confirm_end(&group).await.map(Response::new)
+    }
+
+    async fn read_entries(
+        &self,
+        request: Request<peer::EntriesRequest>,
+    ) -> Result<Response<peer::Entries>, Status> {
+        let group = self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        let peer::EntriesRequest { first, last, .. } = *request.get_ref();
+        let entries = source::read_entries(&group, first, last).await?;
+        Ok(Response::new(peer::Entries { entries: entries.iter().map(message::entry).collect() }))
+    }
+
+    async fn archived(
+        &self,
+        request: Request<peer::ArchiveProgress>,
+    ) -> Result<Response<peer::Blank>, Status> {
+        self.spools.node.groups.group(&request, |message| message.route.as_ref())?;
+        let cluster = self.spools.node.cluster().map_err(unavailable)?;
+        self.recovery_point.record(&cluster, request.get_ref());
+        Ok(Response::new(peer::Blank {}))
     }
 }
 

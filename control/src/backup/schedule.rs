@@ -8,7 +8,7 @@
 //! wrong clocks changes nothing.
 
 pub(crate) mod periods;
-mod space;
+pub(super) mod space;
 pub(crate) mod turn;
 mod upload;
 
@@ -25,14 +25,18 @@ use api::service::{Check, RequestError, Topic};
 use api::status::Diagnostics;
 use api::timeline::RestoredAs;
 use api::{ClusterId, GroupId};
+use archive::log::Catalogue;
 use archive::{
     Destination, ErrorKind, Overview, Policies, Policy, Recipient, Retention, STALL_TIMEOUT,
     StoreOptions, Stored,
 };
+use failpoints::InjectedBug;
 use node::Node;
 use raft::group::view::Cluster;
 
 use self::periods::{Periods, millis};
+use self::turn::Job;
+use super::continuous::Archiving;
 use crate::{Control, reports};
 
 /// The delay after the first failure. It doubles, up to one period.
@@ -62,10 +66,12 @@ pub struct Schedule {
     pub retention: Option<Retention>,
     /// The keys to encrypt to. Without any, backups are not encrypted.
     pub recipients: Vec<Recipient>,
+    /// Whether the logs are archived too.
+    pub is_continuous: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum ScheduleError {
+pub(super) enum ScheduleError {
     #[error("cannot read the cluster's data: {0}")]
     Cluster(#[from] RequestError),
     #[error(transparent)]
@@ -95,8 +101,9 @@ impl ScheduleError {
 
 /// A node's schedule, and the outcome of its attempts.
 pub(crate) struct Scheduler {
-    schedule: Schedule,
-    started: Instant,
+    pub(super) schedule: Schedule,
+    pub(super) started: Instant,
+    pub(super) archiving: watch::Sender<Archiving>,
     status: watch::Sender<NodeBackups>,
     stop: CancellationToken,
 }
@@ -110,6 +117,9 @@ impl Control {
             biased;
             () = scheduler.stop_after(stop) => {}
             never = Box::pin(scheduler.run(self)) => match never {},
+            never = Box::pin(scheduler.archive(self)), if scheduler.schedule.is_continuous => {
+                match never {}
+            }
         }
     }
 }
@@ -123,19 +133,22 @@ impl Scheduler {
         Self {
             schedule,
             started: Instant::now(),
+            archiving: watch::Sender::default(),
             status: watch::Sender::new(status),
             stop: CancellationToken::new(),
         }
     }
 
     /// Returns what the node reports about its backups.
-    pub(crate) fn status(&self, node: &Node) -> NodeBackups {
+    pub(crate) fn status(&self, control: &Control) -> NodeBackups {
+        let node = &control.node;
         let mut status = self.status.borrow().clone();
         let age = match &status.last {
             Some(last) => Duration::from_millis(now_ms(node).saturating_sub(last.taken_ms)),
             None => self.started.elapsed(),
         };
         status.overdue = self.schedule.periods.is_overdue(age);
+        status.continuous = self.schedule.is_continuous.then(|| self.continuous_status(control));
         status
     }
 
@@ -189,11 +202,9 @@ impl Scheduler {
         if !self.is_due(node) {
             return Ok(());
         }
-        if let Some(other) = policies.missing_encryption() {
-            return Err(ScheduleError::Unencrypted(other.to_owned()));
-        }
+        require_same_encryption(&policies)?;
 
-        let _turn = control.ticket.wait_for_turn(node, cluster).await;
+        let _turn = control.tickets.wait_for_turn(Job::Backup, node, cluster).await;
         let before = self.refresh(node, cluster, &*to).await?;
         if !self.is_due(node) {
             return Ok(());
@@ -239,7 +250,7 @@ impl Scheduler {
         Ok(stored)
     }
 
-    /// Deletes the backups that have expired for every node of the destination (Y6).
+    /// Deletes the backups and logs that have expired for every node of the destination (Y6).
     async fn prune(
         &self,
         node: &Node,
@@ -256,12 +267,19 @@ impl Scheduler {
         if let Some(retention) = self.policies(node, cluster, to).await?.retention() {
             let kept = retention.apply(to, newest).await?;
             self.status.send_modify(|status| status.kept = kept);
+            if self.schedule.is_continuous {
+                let mut horizon_ms = retention.horizon_ms(to, newest).await?;
+                if InjectedBug::BaseDeletedEarly.is_active() {
+                    horizon_ms = u64::MAX;
+                }
+                Catalogue::list(to, cluster.id).await?.prune(to, horizon_ms).await?;
+            }
         }
         Ok(())
     }
 
     /// Publishes this node's policy, and updates the status from those of the others.
-    async fn policies(
+    pub(super) async fn policies(
         &self,
         node: &Node,
         cluster: &Cluster,
@@ -276,7 +294,10 @@ impl Scheduler {
 
     /// Opens the destination. A copy often has its original's settings, and must leave its
     /// destination alone.
-    async fn connect(&self, cluster: &Cluster) -> Result<Arc<dyn Destination>, ScheduleError> {
+    pub(super) async fn connect(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<Arc<dyn Destination>, ScheduleError> {
         let connect = Arc::clone(&self.schedule.connect);
         let to = match timeout(STALL_TIMEOUT, disk::blocking::run(move || connect())).await {
             Ok(Ok(connected)) => connected?,
@@ -329,9 +350,17 @@ impl Scheduler {
     }
 }
 
+/// Fails if this node would store plain files beside those that another one encrypts.
+pub(super) fn require_same_encryption(policies: &Policies) -> Result<(), ScheduleError> {
+    match policies.missing_encryption() {
+        Some(other) => Err(ScheduleError::Unencrypted(other.to_owned())),
+        None => Ok(()),
+    }
+}
+
 /// Waits until the node has caught up with its cluster, and no restore is running. Other readiness
 /// checks may fail: a node with a full disk still takes backups.
-async fn wait_until_serving(node: &Node) -> Arc<Cluster> {
+pub(super) async fn wait_until_serving(node: &Node) -> Arc<Cluster> {
     let is_caught_up = |check: &Check| check.name == Check::CAUGHT_UP && check.failure.is_none();
     loop {
         if let Ok(cluster) = node.cluster()
@@ -351,7 +380,7 @@ async fn replicas_differ(node: &Node) -> bool {
 }
 
 /// Returns the time that a backup would be dated with.
-fn now_ms(node: &Node) -> u64 {
+pub(super) fn now_ms(node: &Node) -> u64 {
     let meta = node.member.get().and_then(|cluster| cluster.group(GroupId::META).ok());
     meta.map_or_else(|| node.wall_ms(), |meta| meta.clock_ms())
 }

@@ -69,6 +69,8 @@ mod tests {
     struct Quiet;
 
     impl RecoveryLog for Quiet {
+        fn count(&self, _: &dyn Fn() -> String) {}
+
         fn progress(&self, _: std::fmt::Arguments<'_>) {}
         fn warning(&self, _: std::fmt::Arguments<'_>) {}
     }

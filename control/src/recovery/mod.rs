@@ -1,16 +1,20 @@
-//! Builds a backup from the data directories of a cluster that has lost its majority.
+//! Builds a backup from the data directories of a cluster that has lost its majority, or from its
+//! archived logs.
 //!
 //! No node runs meanwhile, and all calls block.
 //!
 //! * `survivor` copies a directory with `files`, and opens what is left of its states.
 //! * `log` reads what is left of its log, and `replica` replays a log onto a state.
 //! * `remains` finds the newest replicas of each group.
+//! * `archived` replays a continuous backup instead, with `replayer` for the groups' order.
 //! * `choice` chooses the copy of a shard, and `salvage` merges those copies into a backup.
 
+mod archived;
 mod choice;
 mod files;
 mod log;
 mod remains;
+mod replayer;
 mod replica;
 mod salvage;
 mod survivor;
@@ -31,6 +35,9 @@ pub trait RecoveryLog {
     /// Reports the step that starts now.
     fn progress(&self, message: Arguments<'_>);
 
+    /// Reports the progress within a step. It is called often, so most calls should do nothing.
+    fn count(&self, message: &dyn Fn() -> String);
+
     /// Reports data that cannot be used. The recovery continues without it.
     fn warning(&self, message: Arguments<'_>);
 }
@@ -39,15 +46,14 @@ pub trait RecoveryLog {
 #[derive(Debug, Serialize, thiserror::Error)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Loss {
-    /// No intact state and log reach the last entry of a group.
+    /// No intact state and log reach the last entry of a group, or the archiver could not reach it.
     #[error(
-        "Group {group} may lack acknowledged writes because of damage; it had reached entry \
-         {known_index} or later."
+        "Group {group} may lack acknowledged writes; it had reached entry {known_index} or later."
     )]
     LatestWrites {
         /// The group.
         group: GroupId,
-        /// The highest index that a damaged survivor is known to have had.
+        /// The highest index that the group is known to have had.
         known_index: u64,
     },
     /// The meta group is taken from a state that has lost records.
@@ -103,6 +109,9 @@ pub enum RecoveryError {
     /// The cluster holds only a part of its data.
     #[error("this cluster was in the middle of a restore; restore its backup again")]
     UnfinishedRestore,
+    /// The archived log cannot be read, or lacks a file.
+    #[error(transparent)]
+    Archive(#[from] archive::Error),
     /// A working copy could not be written or read.
     #[error(transparent)]
     Fault(#[from] Fault),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::fs;
 use std::io::Write;
 
 use api::auth::audit::time_text;
@@ -12,10 +13,11 @@ use api::backup::{BackupId, Extension, Manifest, frame};
 use api::moves::{End, Part};
 use api::{ClusterId, CollectionId, GroupId, ShardId, ShardSet};
 use disk::Fault;
+use disk::fault::OrFault;
 use serde::Serialize;
 use state::data::backup::Selection;
 use state::inspect::LostRows;
-use state::{MetaView, Partition};
+use state::{MetaView, Partition, Store};
 
 use super::choice::{self, Condition, ShardCopy};
 use super::remains::Remains;
@@ -32,7 +34,7 @@ pub struct Salvage {
     /// The replica of each item in `groups`.
     replicas: Vec<Replica>,
     meta: MetaView,
-    manifest: Manifest,
+    pub(super) manifest: Manifest,
     /// The backup always has format 2, because a data group may be at a later cluster version than
     /// the surviving meta group shows.
     extension: Extension,
@@ -154,6 +156,23 @@ impl Salvage {
     pub fn others(&self) -> Vec<String> {
         let members = self.meta.topology.members().map(|(_, member)| member.name.clone());
         members.filter(|name| !self.names.contains(name)).collect()
+    }
+
+    /// Returns the states from which the backup is written.
+    pub fn states(&self) -> impl Iterator<Item = &Store> {
+        self.replicas.iter().map(|replica| &replica.store)
+    }
+
+    /// Frees the disk space of those states.
+    pub fn delete_states(self) -> Result<(), Fault> {
+        let folders: Vec<_> = self.states().map(|store| store.directory().to_owned()).collect();
+        drop(self);
+        folders.iter().try_for_each(|folder| fs::remove_dir_all(folder).or_fault("remove", folder))
+    }
+
+    /// Whether the backup lacks nothing that the report could name.
+    pub fn is_complete(&self) -> bool {
+        self.losses.is_empty() && self.lost.is_empty() && self.nameless_rows == 0
     }
 
     /// Returns the id of the old cluster.

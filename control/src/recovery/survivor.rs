@@ -5,8 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use api::{ClusterId, GroupId, Incarnation, NodeId};
 use disk::Fault;
@@ -16,11 +14,11 @@ use node::shared::divergence::is_outvoted;
 use raft::host::storage::{LOG_FOLDER, STATE_FOLDER, state_folders};
 use raft::identity::Identity;
 use state::inspect::{self, Damage};
-use state::{LogWatermark, OpenError, OpenOptions, Repair, Store};
+use state::{OpenError, OpenOptions, Repair, Store};
 
 use super::files::copy_files;
 use super::log::{End, Log};
-use super::replica::Replica;
+use super::replica::{self, Replica};
 use super::{RecoveryError, RecoveryLog};
 
 /// The data directory of a surviving node.
@@ -179,25 +177,6 @@ impl WorkingCopy<'_> {
 
     fn options(&self, gid: GroupId, folder: &Path) -> Result<OpenOptions, Fault> {
         let Survivor { cluster, incarnation, .. } = *self.survivor;
-        let boot_id = disk::machine::boot_id()?;
-        let mut options =
-            OpenOptions::new(cluster, gid, incarnation, boot_id, Arc::new(AlwaysFlushed));
-        options.on_fault = Arc::new(|_| {});
-
-        let files = fs::read_dir(folder).into_iter().flatten().flatten();
-        let stored: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
-        // A snapshot may unpack to many times its size.
-        let unpacked = usize::try_from(stored.next_power_of_two() * 8).unwrap_or(usize::MAX);
-        options.map_bytes = options.map_bytes.max(unpacked);
-        Ok(options)
-    }
-}
-
-/// A watermark that never waits, because recovery only reads the log: all of it is already on disk.
-struct AlwaysFlushed;
-
-impl LogWatermark for AlwaysFlushed {
-    fn wait_until(&self, _: u64, _: Duration) -> bool {
-        true
+        replica::options(cluster, gid, incarnation, folder)
     }
 }

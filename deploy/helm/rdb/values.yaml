@@ -78,6 +78,8 @@ readiness:
 backup:
   # s3://BUCKET/PREFIX, or a directory in extraVolumeMounts. Empty means no scheduled backups.
   to: ""
+  # Also stores all new writes there every 5 s, so that any instant can be restored.
+  continuous: false
   every: 1h
   keepLast: 24
   keepDaily: 14

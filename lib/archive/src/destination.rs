@@ -27,7 +27,7 @@ const SMALL_BYTES_MAX: usize = 64 << 10;
 const RESUMES_MAX: u32 = 10;
 const RESUME_PAUSE: Duration = Duration::from_secs(3);
 
-/// Storage for files. A key is `NAME` or `FOLDER/NAME`.
+/// Storage for files. A key is a name, after the names of any folders and a `/` each.
 ///
 /// Errors give only the cause, and operations may hang: callers add the location and a timeout.
 #[async_trait]
@@ -47,6 +47,11 @@ pub trait Destination: Send + Sync + Debug {
 
     /// Deletes a file if it exists.
     async fn delete(&self, key: &str) -> Result<(), Error>;
+
+    /// Deletes an empty folder, if the destination has such a thing.
+    async fn delete_folder(&self, _folder: &str) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Returns the destination's free space if one of these local directories shares it.
     async fn free_bytes_shared_with(&self, _directories: &[PathBuf]) -> Result<Option<u64>, Error> {
@@ -120,10 +125,21 @@ pub(crate) async fn step<T>(
     key: &str,
     operation: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
+    step_within(STALL_TIMEOUT, action, on, key, operation).await
+}
+
+/// Like [`step`], for an operation that fails after `stall_max` without progress.
+pub(crate) async fn step_within<T>(
+    stall_max: Duration,
+    action: &str,
+    on: &dyn Destination,
+    key: &str,
+    operation: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
     let started = Instant::now();
     let deadline = || {
         let active_until = on.active_until().unwrap_or(started);
-        active_until.clamp(started, started + STEP_TIME_MAX) + STALL_TIMEOUT
+        active_until.clamp(started, started + STEP_TIME_MAX) + stall_max
     };
 
     let mut operation = pin!(operation);
@@ -133,7 +149,7 @@ pub(crate) async fn step<T>(
             Err(_) if Instant::now() < deadline() => {}
             Err(_) => {
                 let cause = on.dial_error().map(|error| format!(": {error}")).unwrap_or_default();
-                let message = format!("no progress for {} s{cause}", STALL_TIMEOUT.as_secs());
+                let message = format!("no progress for {} s{cause}", stall_max.as_secs());
                 break Err(Error::new(ErrorKind::Stalled, message));
             }
         }
@@ -170,15 +186,16 @@ pub(crate) async fn read_small(from: &dyn Destination, key: &str) -> Result<Vec<
 
 /// Reads a file with one request for each chunk, so that no connection has to last for long.
 pub(crate) struct Download<'a> {
-    from: &'a dyn Destination,
-    key: &'a str,
+    pub(crate) from: &'a dyn Destination,
+    pub(crate) key: &'a str,
     offset: u64,
     is_done: bool,
+    pub(crate) stall_max: Duration,
 }
 
 impl<'a> Download<'a> {
     pub(crate) fn new(from: &'a dyn Destination, key: &'a str) -> Self {
-        Self { from, key, offset: 0, is_done: false }
+        Self { from, key, offset: 0, is_done: false, stall_max: STALL_TIMEOUT }
     }
 
     /// Returns the next bytes, or `None` at the end of the file.
@@ -195,7 +212,8 @@ impl<'a> Download<'a> {
     async fn read(&self) -> Result<Chunk, Error> {
         let mut resumes = if self.offset == 0 { 0 } else { RESUMES_MAX };
         loop {
-            match step("read", self.from, self.key, self.from.read(self.key, self.offset)).await {
+            let read = self.from.read(self.key, self.offset);
+            match step_within(self.stall_max, "read", self.from, self.key, read).await {
                 Err(error) if error.kind() == ErrorKind::Io && resumes > 0 => resumes -= 1,
                 result => return result,
             }

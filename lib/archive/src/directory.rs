@@ -59,13 +59,8 @@ impl Destination for Directory {
         let root = self.0.clone();
         let path = root.join(key);
         let upload = detached(move || {
-            let opened_root = File::open(&root)?;
             let folder = path.parent().unwrap_or(&root);
-            match fs::create_dir(folder) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                result => result?,
-            }
-            sync_directory(&opened_root)?;
+            create_folders(&root, folder)?;
             let draft = Some(Draft::create(folder)?);
             Ok(FileUpload { draft, path, unsynced_bytes: 0 })
         });
@@ -92,6 +87,11 @@ impl Destination for Directory {
             result => result,
         })
         .await
+    }
+
+    async fn delete_folder(&self, folder: &str) -> Result<(), Error> {
+        let path = self.0.join(folder);
+        detached(move || fs::remove_dir(path)).await
     }
 
     async fn free_bytes_shared_with(&self, directories: &[PathBuf]) -> Result<Option<u64>, Error> {
@@ -174,6 +174,19 @@ async fn detached<T: Send + 'static>(
         drop(permit);
     })?;
     Ok(result.await.map_err(io::Error::other)??)
+}
+
+/// Durably creates `folder` and its parents within `root`, which must exist.
+fn create_folders(root: &Path, folder: &Path) -> io::Result<()> {
+    let Some(parent) = folder.parent().filter(|_| folder != root) else { return Ok(()) };
+    create_folders(root, parent)?;
+
+    let opened_parent = File::open(parent)?;
+    match fs::create_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        result => result?,
+    }
+    sync_directory(&opened_parent)
 }
 
 fn read_folder(path: &Path) -> io::Result<Folder> {

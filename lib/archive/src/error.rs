@@ -30,6 +30,8 @@ pub enum ErrorKind {
     Identity,
     /// A file is truncated or corrupt.
     Damaged,
+    /// The log lacks a file that the instant needs.
+    Gap,
     /// Any other failure of the disk, the network or the object store.
     Io,
 }
@@ -56,6 +58,9 @@ impl Error {
             ErrorKind::Stalled | ErrorKind::Io => "check the storage, then try again",
             ErrorKind::Identity => "pass the file with the backup's private key as --identity",
             ErrorKind::Damaged => "use or take another backup",
+            ErrorKind::Gap => {
+                "choose an instant with --at; `rdbctl backups list` shows the periods"
+            }
         }
     }
 

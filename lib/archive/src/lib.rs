@@ -6,6 +6,7 @@
 //!
 //! [`NewBackup`] writes a backup, [`list`] finds the complete ones, [`Retention`] deletes old ones,
 //! and [`Source`] chooses and opens one for a restore. Each node publishes its [`Policy`].
+//! [`log`] has the files of continuous backups.
 //!
 //! # Invariants
 //!
@@ -22,6 +23,7 @@ mod error;
 mod identities;
 mod listing;
 mod location;
+pub mod log;
 mod policy;
 mod record;
 mod retention;
@@ -48,5 +50,5 @@ pub use record::{Record, Stored};
 pub use retention::Retention;
 pub use s3::credentials::Credentials;
 pub use s3::options::{DEFAULT_REGION, Endpoint, S3Options, SERVER_ENCRYPTIONS};
-pub use source::{NewerCluster, Source, SourceOptions, parse_time};
+pub use source::{Choice, NewerCluster, Source, SourceOptions, parse_time};
 pub use store::{NewBackup, StoreOptions};

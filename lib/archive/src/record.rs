@@ -67,7 +67,7 @@ impl Stored {
 
 /// Returns a name such as `rdb-20270105T100000.000Z-3fa9c1d2.backup.age`.
 pub(crate) fn backup_name(taken_ms: u64, id: BackupId, is_encrypted: bool) -> String {
-    let time = time_text(taken_ms).replace([':', '-'], "");
+    let time = compact_time(taken_ms);
     let id = id.to_string();
     let suffix = if is_encrypted { ENCRYPTED_SUFFIX } else { "" };
     format!("rdb-{time}-{id:.8}{BACKUP_SUFFIX}{suffix}")
@@ -83,7 +83,16 @@ pub(crate) fn time_in_name(name: &str) -> Option<u64> {
 
 /// Returns the time in a name that starts with `rdb-TIME`, as those of manual backups do too.
 pub(crate) fn leading_time(name: &str) -> Option<u64> {
-    let text = name.strip_prefix("rdb-")?;
+    parse_compact_time(name.strip_prefix("rdb-")?)
+}
+
+/// Formats a time for a file's name, as in `20270105T100000.000Z`.
+pub(crate) fn compact_time(time_ms: u64) -> String {
+    time_text(time_ms).replace([':', '-'], "")
+}
+
+/// Parses the [`compact_time`] at the start of `text`.
+pub(crate) fn parse_compact_time(text: &str) -> Option<u64> {
     let (time, _) = NaiveDateTime::parse_and_remainder(text, "%Y%m%dT%H%M%S%.3fZ").ok()?;
     time.and_utc().timestamp_millis().try_into().ok()
 }

@@ -11,7 +11,7 @@ use crate::destination::step;
 use crate::record::record_key;
 use crate::{Destination, Error, ErrorKind, Stored, list};
 
-const DAY_MS: u64 = 86_400_000;
+pub(crate) const DAY_MS: u64 = 86_400_000;
 
 /// Which scheduled backups to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +49,14 @@ impl Retention {
         series
     }
 
+    /// Returns the time of the oldest backup of `keep_last`. The log must restore all later ones.
+    pub async fn horizon_ms(&self, to: &dyn Destination, newest: &Stored) -> Result<u64, Error> {
+        let backups = list(to, Some(newest.cluster())).await?.backups;
+        let counts = |backup: &&Stored| backup.record.scheduled && backup.order() <= newest.order();
+        let last = backups.iter().rev().filter(counts).take(self.keep_last.max(1));
+        Ok(last.map(Stored::taken_ms).min().unwrap_or(0))
+    }
+
     /// Deletes the expired backups of the cluster, and leftovers that are over a day older than
     /// `newest`. Returns the number of complete backups that remain.
     pub async fn apply(&self, to: &dyn Destination, newest: &Stored) -> Result<usize, Error> {
@@ -80,6 +88,6 @@ async fn delete_backup(to: &dyn Destination, key: &str) -> Result<(), Error> {
     delete(to, &record_key(key)).await
 }
 
-async fn delete(to: &dyn Destination, key: &str) -> Result<(), Error> {
+pub(crate) async fn delete(to: &dyn Destination, key: &str) -> Result<(), Error> {
     step("delete", to, key, to.delete(key)).await
 }

@@ -1,7 +1,7 @@
-//! Resolves the `SOURCE` of a command to one backup file, and opens it.
+//! Resolves the `SOURCE` of a command to one backup file or one instant, and opens that file.
 
-mod blocking;
-mod choice;
+pub(crate) mod blocking;
+pub(crate) mod choice;
 
 use std::fmt;
 use std::fs::{self, File};
@@ -12,6 +12,7 @@ use api::backup::{BackupId, Manifest};
 use chrono::DateTime;
 
 use crate::destination::Download;
+use crate::log::Replay;
 use crate::record::{BACKUP_SUFFIX, ENCRYPTED_SUFFIX};
 use crate::{Destination, Error, ErrorKind, Identities, Input, Location, S3Options, list};
 use blocking::ObjectReader;
@@ -40,7 +41,8 @@ pub struct SourceOptions {
 #[derive(Clone, Debug)]
 pub struct Source {
     file: Location,
-    is_chosen: bool,
+    /// The cluster and the time of a backup that was chosen in a destination.
+    pub(crate) chosen: Option<(Option<ClusterId>, u64)>,
     newer: Vec<NewerCluster>,
     options: SourceOptions,
 }
@@ -54,6 +56,44 @@ pub struct NewerCluster {
     pub file: Location,
 }
 
+/// What a command restores.
+#[derive(Debug)]
+pub enum Choice {
+    /// A backup.
+    Backup(Source),
+    /// An instant of a continuous backup, and the newest backup before it, if that is usable.
+    Log(Box<Replay>, Option<Source>),
+}
+
+impl Choice {
+    /// Finds the newest data that `location` has for the wanted time (Y9).
+    pub fn resolve(location: &Location, options: SourceOptions) -> Result<Self, Error> {
+        let replay = |backup| Replay::choose(location.connect(&options.s3)?, &options, backup);
+        match Source::resolve(location, options.clone()) {
+            Ok(backup) if !backup.is_chosen() || options.resumed.is_some() => {
+                Ok(Self::Backup(backup))
+            }
+            Ok(backup) => Ok(match replay(Some(&backup))? {
+                Some(replay) => Self::Log(Box::new(replay), Some(backup)),
+                None => Self::Backup(backup),
+            }),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Damaged) => {
+                // The log can stand in for a backup only if it has all that the backup had.
+                let Ok(Some(replay)) = replay(None) else { return Err(error) };
+                let all = options.candidates(location)?;
+                let is_newer = |backup: &Candidate| {
+                    backup.is_selected(&options) && backup.taken_ms > replay.time_ms
+                };
+                if all.iter().any(is_newer) {
+                    return Err(error);
+                }
+                Ok(Self::Log(Box::new(replay), None))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
 impl Source {
     /// Finds the backup that `location` means: a file, an object, or one in a destination.
     pub fn resolve(location: &Location, options: SourceOptions) -> Result<Self, Error> {
@@ -65,19 +105,20 @@ impl Source {
                 )));
             }
             let file = location.clone();
-            return Ok(Self { file, is_chosen: false, newer: Vec::new(), options });
+            return Ok(Self { file, chosen: None, newer: Vec::new(), options });
         }
 
         let all = options.candidates(location)?;
         let chosen = choice::choose(&all, location, &options)?;
         let mut newer = newer_clusters(&all, location, chosen.taken_ms);
         newer.retain(|cluster| Some(cluster.id) != chosen.cluster);
-        Ok(Self { file: location.join(&chosen.key), is_chosen: true, newer, options })
+        let file = location.join(&chosen.key);
+        Ok(Self { file, chosen: Some((chosen.cluster, chosen.taken_ms)), newer, options })
     }
 
     /// Whether the backup was chosen in a destination, rather than named.
     pub fn is_chosen(&self) -> bool {
-        self.is_chosen
+        self.chosen.is_some()
     }
 
     /// Returns the other clusters that have newer backups in that destination.
@@ -108,7 +149,7 @@ impl Source {
 
         newer.retain(|cluster| {
             if cluster.id == own.cluster {
-                return self.is_chosen && self.options.at_ms.is_none();
+                return self.is_chosen() && self.options.at_ms.is_none();
             }
             let manifest = self.options.manifest(&cluster.file).ok();
             manifest.is_none_or(|manifest| backup::began_with_restore(&manifest))

@@ -18,7 +18,7 @@ use crate::record::{MARKER_SUFFIX, backup_name, record_key};
 use crate::{Destination, Encryptor, Error, ErrorKind, Recipient, Record, Stored, Upload};
 
 /// How long a failed or stopped backup waits for its file to be removed.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How to store a backup.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +65,7 @@ struct Ending {
 
 /// Collects a writer's output. The lock lets the encoder drain it while the writer owns it.
 #[derive(Clone, Default)]
-struct Buffer(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Buffer(Arc<Mutex<Vec<u8>>>);
 
 impl NewBackup {
     /// Starts the file of a backup in its cluster's folder.
@@ -128,7 +128,7 @@ impl NewBackup {
             put(&*self.to, marker, Bytes::new()).await?;
         }
         step("write", &*self.to, &self.key, self.upload.commit()).await?;
-        let file_bytes = read_back(&*self.to, &self.key, &sha256, progress).await?;
+        let file_bytes = read_back(Download::new(&*self.to, &self.key), &sha256, progress).await?;
         let record = Record { summary, file_bytes, sha256, scheduled: self.scheduled };
         let json = serde_json::to_string_pretty(&record).expect("a record is valid JSON") + "\n";
         put(&*self.to, &record_key(&self.key), json.into()).await?;
@@ -157,13 +157,12 @@ impl NewBackup {
 }
 
 /// Checks that the stored file has this hash, and returns its size.
-async fn read_back(
-    from: &dyn Destination,
-    key: &str,
+pub(crate) async fn read_back(
+    mut download: Download<'_>,
     sha256: &str,
     progress: &mut (dyn FnMut(u64) + Send),
 ) -> Result<u64, Error> {
-    let mut download = Download::new(from, key);
+    let Download { from, key, .. } = download;
     let mut hash = Sha256::new();
     let mut file_bytes = 0;
     while let Some(bytes) = download.next().await? {
@@ -187,7 +186,7 @@ pub(crate) async fn put(to: &dyn Destination, key: &str, bytes: Bytes) -> Result
 }
 
 /// Keeps CPU-bound work off the runtime's workers.
-async fn compute<T: Send + 'static>(
+pub(crate) async fn compute<T: Send + 'static>(
     to: &dyn Destination,
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
@@ -222,7 +221,7 @@ impl Encoder {
 }
 
 impl Buffer {
-    fn drain(&self) -> Bytes {
+    pub(crate) fn drain(&self) -> Bytes {
         mem::take(&mut *self.0.lock()).into()
     }
 }

@@ -28,7 +28,7 @@ const END: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 pub(crate) type Encode = fn(&[u8]) -> io::Result<Vec<u8>>;
 
 /// A gzip stream. It holds one block for each thread, and the one that is being filled.
-pub(crate) struct Compressor<W> {
+pub struct Compressor<W> {
     to: W,
     block: Vec<u8>,
     crc: Crc,
@@ -46,7 +46,7 @@ struct Worker {
 
 impl<W: Write> Compressor<W> {
     /// Writes the header. The stream has one thread, unless `threads_max` is raised.
-    pub(crate) fn begin(mut to: W) -> io::Result<Self> {
+    pub fn begin(mut to: W) -> io::Result<Self> {
         to.write_all(&HEADER)?;
         Ok(Self {
             to,
@@ -58,7 +58,8 @@ impl<W: Write> Compressor<W> {
         })
     }
 
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    /// Appends bytes.
+    pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.crc.update(bytes);
 
         let mut rest = bytes;
@@ -72,7 +73,7 @@ impl<W: Write> Compressor<W> {
     }
 
     /// Writes the remaining blocks and the trailer, and flushes the destination.
-    pub(crate) fn finish(mut self) -> io::Result<()> {
+    pub fn finish(mut self) -> io::Result<()> {
         for worker in &self.workers {
             self.to.write_all(&worker.result()?)?;
         }

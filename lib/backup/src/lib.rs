@@ -35,6 +35,7 @@ use api::ClusterId;
 use api::backup::{BackupId, FORMAT};
 use serde::{Deserialize, Serialize};
 
+pub use compressor::Compressor;
 pub use download::{Download, DownloadError, FRAMES_WAIT_MAX};
 pub use first_version::{began_with_restore, bump_warning, bumped_version, first_version};
 pub use reader::{Reader, Verified, verify};

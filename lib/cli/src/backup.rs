@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 use api::ClusterId;
 use api::backup::BackupId;
-use archive::{Error, ErrorKind, Identities, Location, S3Options, Source, SourceOptions};
+use archive::{Choice, Error, ErrorKind, Identities, Location, S3Options, SourceOptions};
 use clap::Args;
 
 /// The largest bump, which is half of the range in which JSON numbers are exact.
@@ -55,8 +55,8 @@ pub struct S3Args {
 /// The flags of a command that reads a backup from a file, an object or a destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub struct SourceArgs {
-    /// Use the destination's newest backup at or before this time, such as 2027-01-05T10:00:00Z or
-    /// 2027-01-05T11:00:00+01:00 [default: the newest].
+    /// Use the data as of this time, such as 2027-01-05T10:00:00Z or 2027-01-05T11:00:00+01:00.
+    /// Without a continuous backup, that is the newest backup up to then [default: the latest].
     #[arg(long, value_name = "TIME", value_parser = archive::parse_time)]
     #[arg(help_heading = SOURCE_HEADING)]
     pub at: Option<u64>,
@@ -134,19 +134,23 @@ impl S3Args {
 }
 
 impl SourceArgs {
-    /// Loads the identities, and finds the backup that `source` and these flags select. `s3` has
-    /// the defaults of the S3 flags. This blocks while a destination is listed.
-    pub fn resolve(&self, source: &Path, s3: S3Options) -> Result<Source, Error> {
+    /// Loads the identities, and finds what `source` and these flags select. `s3` has the defaults
+    /// of the S3 flags. This blocks while a destination is listed.
+    pub fn choose(&self, source: &Path, s3: S3Options) -> Result<Choice, Error> {
+        Choice::resolve(&Location::from_path(source)?, self.options(s3)?)
+    }
+
+    /// Loads the identities, and applies the S3 flags to `s3`.
+    pub fn options(&self, s3: S3Options) -> Result<SourceOptions, Error> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let options = SourceOptions {
+        Ok(SourceOptions {
             at_ms: self.at,
             now_ms: now.as_millis().try_into().unwrap_or(u64::MAX),
             cluster: self.cluster,
             resumed: self.resumed,
             identities: Identities::load(&self.identity)?,
             s3: self.s3.apply_to(s3)?,
-        };
-        Source::resolve(&Location::from_path(source)?, options)
+        })
     }
 
     /// Whether `--at` or `--cluster` was given.

@@ -109,6 +109,15 @@ bugs! {
     OnePeerIsProof = "one-peer-is-proof",
     /// Under overload, each leader yields to the next (HEAL-6).
     EveryLeaderYields = "every-leader-yields",
+    /// A leader gives the archiver entries that are not committed (LOG-1).
+    ArchivesUncommitted = "archives-uncommitted",
+    /// The archiver continues its series after entries were purged, and a replay accepts that
+    /// (LOG-2).
+    ArchiveGapIgnored = "archive-gap-ignored",
+    /// A replay releases shards that no other group has whole (LOG-3).
+    ReplayReleasesEarly = "replay-releases-early",
+    /// Retention keeps only the newest base (LOG-4).
+    BaseDeletedEarly = "base-deleted-early",
 }
 
 impl InjectedBug {

@@ -50,7 +50,7 @@ pub fn entry(entry: &Entry) -> peer::Entry {
 }
 
 /// Decodes a log entry.
-pub(crate) fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
+pub fn read_entry(message: peer::Entry) -> Result<Entry, BadMessage> {
     let id = message.id.map(read_log_id).ok_or(missing("entry id"))?;
     let content = match message.content.ok_or(missing("entry content"))? {
         peer::entry::Content::Blank(peer::Blank {}) => EntryContent::Blank,

@@ -39,6 +39,9 @@ pub struct Cluster {
     pub me: NodeId,
     /// Why the node must stop, once a replica has found that it lost acknowledged entries.
     pub lost_entries: watch::Sender<Option<String>>,
+    /// The first index of each group that is not archived, if this node archives logs. They keep
+    /// their entries from there on while the disk allows it, and all if they are not listed.
+    pub unarchived: watch::Sender<Option<BTreeMap<GroupId, u64>>>,
     /// `None` in a tool that only fetches from the nodes.
     registry: Option<Arc<Registry>>,
     peers: Arc<Peers>,
@@ -72,6 +75,7 @@ impl Cluster {
             id: adopted.cluster_id,
             me: adopted.node_id,
             lost_entries: watch::Sender::default(),
+            unarchived: watch::Sender::default(),
             registry: None,
             peers,
             view: watch::Sender::default(),
@@ -427,6 +431,7 @@ mod tests {
             id,
             me: NodeId(1),
             lost_entries: watch::Sender::default(),
+            unarchived: watch::Sender::default(),
             registry: None,
             peers,
             view: watch::Sender::default(),

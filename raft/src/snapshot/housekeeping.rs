@@ -208,6 +208,7 @@ impl Housekeeper {
             checkpoint: group.store.checkpoint_index().filter(|_| passes_snapshot),
             keep_entries: self.options.log_keep_entries,
             replicated: self.replicated_index(group, !takes_snapshots && !needs_space),
+            archived: self.archived_index(group),
             for_disk: group.log.beyond(self.log_bytes_kept()),
             forced: group.log.beyond(bytes_max),
         };
@@ -236,6 +237,13 @@ impl Housekeeper {
 
         let bytes_max = (self.state_bytes(group) / 2).max(self.share().log_bytes);
         lowest.unwrap_or(Some(u64::MAX)).max(group.log.beyond(bytes_max))
+    }
+
+    fn archived_index(&self, group: &Group) -> Option<u64> {
+        match &*self.cluster.unarchived.borrow() {
+            Some(unarchived) => unarchived.get(&group.gid)?.checked_sub(1),
+            None => Some(u64::MAX),
+        }
     }
 
     /// Whether the group takes snapshots without a request.

@@ -55,6 +55,9 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// How long a transfer or an install may go without progress.
 pub const STALL_MAX: Duration = Duration::from_secs(60);
 
+/// The pieces of a snapshot, or of a copy of a state.
+pub type Chunks = Pin<Box<dyn Stream<Item = Result<peer::SnapshotChunk, Status>> + Send>>;
+
 /// Receives snapshots from leaders, and serves one, or a copy, to a member that lost its state.
 pub struct SnapshotService(pub Arc<GroupRegistry>);
 
@@ -109,17 +112,14 @@ impl snapshot_server::Snapshot for SnapshotService {
         Ok(Response::new(arrived.await?))
     }
 
-    type FetchStream =
-        Pin<Box<dyn Stream<Item = Result<peer::SnapshotChunk, Status>> + Send + 'static>>;
+    type FetchStream = Chunks;
 
     async fn fetch(
         &self,
         request: Request<peer::SnapshotFetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
         let group = self.0.group(&request, |message| message.route.as_ref())?;
-        if group.divergence.get().is_some() {
-            return Err(unavailable("its own replica has diverged"));
-        }
+        reject_diverged(&group)?;
 
         let peer::SnapshotFetchRequest { route, at_least, wants_copy, verify } =
             request.into_inner();
@@ -132,12 +132,8 @@ impl snapshot_server::Snapshot for SnapshotService {
             send::verify_rejected(group.store.clone(), None).await?;
         }
         if wants_copy {
-            group.store.checkpoint().await.map_err(unavailable)?;
-            if group.store.checkpoint_index() < Some(at_least) {
-                return Err(unavailable("its state ends before this node's log begins"));
-            }
-            let (header, chunks) = send::start_copy(group.store.clone()).await?;
-            return Ok(with_header(String::new(), header.raw_bytes, chunks.map(Ok).boxed()));
+            let (bytes, chunks) = copy(&group, at_least).await?;
+            return Ok(with_header(String::new(), bytes, chunks));
         }
 
         // A new snapshot could not cover more than the applied index.
@@ -150,6 +146,26 @@ impl snapshot_server::Snapshot for SnapshotService {
         };
         let chunks = read_file(file.path().to_owned(), 0).map(|chunk| chunk.map_err(unavailable));
         Ok(with_header(file.name(), file.bytes(), chunks.boxed()))
+    }
+}
+
+/// Starts a plain copy of a local state that covers the index `at_least`. Returns its length and
+/// its chunks, which end early if the copy fails.
+pub async fn copy(group: &Group, at_least: u64) -> Result<(u64, Chunks), Status> {
+    reject_diverged(group)?;
+    group.store.checkpoint().await.map_err(unavailable)?;
+    if group.store.checkpoint_index() < Some(at_least) {
+        return Err(unavailable("its state ends before this node's log begins"));
+    }
+
+    let (header, chunks) = send::start_copy(group.store.clone()).await?;
+    Ok((header.raw_bytes, chunks.map(Ok).boxed()))
+}
+
+fn reject_diverged(group: &Group) -> Result<(), Status> {
+    match group.divergence.get() {
+        Some(_) => Err(unavailable("its own replica has diverged")),
+        None => Ok(()),
     }
 }
 

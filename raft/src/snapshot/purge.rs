@@ -11,6 +11,8 @@ pub(super) struct PurgeLimits {
     pub(super) keep_entries: u64,
     /// The last index that no follower is expected to ask for.
     pub(super) replicated: Option<u64>,
+    /// The last index that a continuous backup does not need.
+    pub(super) archived: Option<u64>,
     /// How far the log must be purged to fit its share of the disk.
     pub(super) for_disk: Option<u64>,
     /// How far it must be purged even if a follower then needs the whole state.
@@ -23,7 +25,9 @@ impl PurgeLimits {
         let behind = |index: Option<u64>| index?.checked_sub(self.keep_entries);
         let unneeded = behind(self.checkpoint).max(self.for_disk).min(self.replicated);
         let wanted = behind(self.snapshot).max(unneeded).max(self.forced);
-        wanted.min(self.snapshot.max(self.checkpoint))
+        // A destination that is down must not fill the disk.
+        let allowed = self.archived.max(self.for_disk).max(self.forced);
+        wanted.min(allowed).min(self.snapshot.max(self.checkpoint))
     }
 }
 
@@ -36,6 +40,7 @@ mod tests {
         checkpoint: None,
         keep_entries: 10,
         replicated: Some(100),
+        archived: Some(u64::MAX),
         for_disk: None,
         forced: None,
     };
@@ -45,6 +50,15 @@ mod tests {
         assert_eq!(LIMITS.upto(), Some(40));
         assert_eq!(PurgeLimits { keep_entries: 51, ..LIMITS }.upto(), None);
         assert_eq!(PurgeLimits { for_disk: Some(45), ..LIMITS }.upto(), Some(45));
+    }
+
+    #[test]
+    fn entries_wait_for_the_archive_until_the_disk_needs_their_space() {
+        let behind = PurgeLimits { archived: Some(20), ..LIMITS };
+        assert_eq!(behind.upto(), Some(20));
+        assert_eq!(PurgeLimits { archived: None, ..behind }.upto(), None);
+        assert_eq!(PurgeLimits { for_disk: Some(30), ..behind }.upto(), Some(30));
+        assert_eq!(PurgeLimits { forced: Some(45), ..behind }.upto(), Some(45));
     }
 
     #[test]

@@ -132,7 +132,26 @@ pub fn backup_problems(backups: &Backups) -> Vec<ClusterProblem> {
             ));
         }
     }
+    problems.extend(continuous_backup_problem(backups));
     problems
+}
+
+fn continuous_backup_problem(backups: &Backups) -> Option<ClusterProblem> {
+    let latest = backups.continuous()?;
+    let errors = backups.nodes.iter().filter_map(|node| {
+        Some(format!("; {}: {}", node.name, node.continuous.as_ref()?.error.as_ref()?))
+    });
+    let cause = errors.take(1).collect::<String>();
+
+    let state = match latest.recovery_point_ms {
+        _ if !latest.behind && cause.is_empty() => return None,
+        Some(time_ms) => format!("lacks the writes since {}", time_text(time_ms)),
+        None => "has no recovery point".to_owned(),
+    };
+    Some(ClusterProblem::new(
+        format!("the continuous backup {state}{cause}"),
+        "it needs its destination, and a majority in every group; the nodes try again by themselves",
+    ))
 }
 
 /// Converts a node's warning into a problem, if it is one. A rolling upgrade is not a problem, and

@@ -18,6 +18,8 @@ pub struct Backup {
     pub retention: Option<Retention>,
     /// The keys to encrypt to.
     pub recipients: Vec<Recipient>,
+    /// Whether the logs are archived too.
+    pub is_continuous: bool,
 }
 
 impl Backup {
@@ -33,13 +35,14 @@ impl Backup {
     }
 
     pub(crate) fn into_schedule(self) -> Schedule {
-        let Self { to, s3, periods, retention, recipients } = self;
+        let Self { to, s3, periods, retention, recipients, is_continuous } = self;
         Schedule {
             to: to.to_string(),
             connect: Arc::new(move || to.connect(&s3)),
             periods,
             retention,
             recipients,
+            is_continuous,
         }
     }
 }

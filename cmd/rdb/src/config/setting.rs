@@ -228,6 +228,9 @@ settings! {
     BACKUP_TO: "backup" "to", Kind::Destination, None, "/var/backups/rdb",
         "Destination of scheduled backups: an existing directory outside node.data_dir, or \
          s3://BUCKET/PREFIX. Without it, this node takes no backups.";
+    BACKUP_CONTINUOUS: "backup" "continuous", Kind::Switch, Some("false"), "",
+        "Also store all new writes in backup.to every 5 s, so that any instant since the oldest \
+         backup of backup.keep_last can be restored. The nodes should share that destination.";
     BACKUP_EVERY: "backup" "every", Kind::Duration, Some("1h"), "",
         "Time between backups, at least 5s. Nodes that share a destination take one between them.";
     BACKUP_OFFSET: "backup" "offset", Kind::Duration, Some("0ms"), "",

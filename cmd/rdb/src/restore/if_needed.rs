@@ -11,12 +11,13 @@ use ::node::Claim;
 use ::node::membership::bootstrap;
 use ::node::membership::probe::{self, ClusterState};
 use api::ClusterId;
-use archive::Source;
+use archive::{Choice, Source};
 use cli::backup::SourceArgs;
 use raft::host::clock::SystemEntropy;
 use tokio::net::TcpListener;
 
 use super::Options;
+use super::selected::{self, Selected};
 use crate::config::Config;
 use crate::exit::{Exit, Failure};
 use crate::{node, output, runtime};
@@ -46,11 +47,14 @@ pub(crate) fn run(
         ClusterState::Missing => {}
     }
 
-    let source = super::resolve(source, &args, config.s3.clone())?;
+    let choice = selected::choose(source, &args, config.s3.clone())?;
+    // Only the backup that a replay has passed over knows of newer clusters beside it.
+    let passed_over = if let Choice::Log(_, backup) = &choice { backup.clone() } else { None };
+    let selected = Selected::new(choice, &config.node.data)?;
     if args.resumed.is_none() {
-        reject_outdated(&config, &source, ignored)?;
+        reject_outdated(&config, passed_over.as_ref().unwrap_or(&selected.source), ignored)?;
     }
-    super::run(config, source, options)
+    super::run(config, selected.source.clone(), options)
 }
 
 /// Fails if the arguments seem to be left from an earlier restore. Nobody watches this command, so

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use archive::{Location, Source};
 use cli::backup::SourceArgs;
 
 use super::Options;
@@ -29,6 +30,6 @@ pub(crate) fn run(config: Config, args: &SourceArgs, options: Options) -> Result
     let saved = File::create(&copy).and_then(|mut file| io::copy(&mut io::stdin(), &mut file));
     saved.map_err(Failure::cannot(format!("save the backup in {}", scratch.path.display())))?;
 
-    let source = super::resolve(&copy, args, config.s3.clone())?;
+    let source = Source::resolve(&Location::Path(copy), args.options(config.s3.clone())?)?;
     super::run(config, source, options)
 }

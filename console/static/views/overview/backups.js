@@ -1,8 +1,8 @@
-// Shows the newest scheduled backup. Failed attempts are among the cluster's problems.
+// Shows the newest scheduled backup and the recovery point. Failures are among the cluster's problems.
 
 import { card, facts } from "../../components/page.js";
 import { h } from "../../lib/dom.js";
-import { duration, number, size, utcMinute } from "../../lib/format.js";
+import { duration, number, size, utcMinute, utcSecond } from "../../lib/format.js";
 
 /** @import { Health, NodeBackups } from "../../api/cluster.js" */
 
@@ -22,7 +22,21 @@ export function newestBackup({ backups }) {
       Size: last && size(last.file_bytes),
       Encrypted: last && (last.encrypted ? "Yes" : "No"),
       Every: duration(node.every_ms),
+      "Recovery point": recoveryPoint(backups.nodes),
       Destination: h("span", "name", node.to),
     }),
   );
+}
+
+/**
+ * Returns the time before which the continuous backup has all writes, or null if there is none.
+ * @param {NodeBackups[]} nodes
+ */
+function recoveryPoint(nodes) {
+  const reports = nodes.flatMap((node) => node.continuous ?? []);
+  reports.sort((a, b) => (b.recovery_point_ms ?? 0) - (a.recovery_point_ms ?? 0));
+  const [latest] = reports;
+  if (!latest) return null;
+  const time = latest.recovery_point_ms ? `${utcSecond(latest.recovery_point_ms)} UTC` : "None yet";
+  return latest.behind ? `${time} (behind)` : time;
 }

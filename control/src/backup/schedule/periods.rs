@@ -26,7 +26,7 @@ impl Periods {
     }
 }
 
-pub(super) fn millis(duration: Duration) -> u64 {
+pub(in crate::backup) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

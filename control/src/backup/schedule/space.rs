@@ -24,7 +24,11 @@ pub(super) async fn admit_backup(
 }
 
 /// Fails if writing `bytes` to the destination would take the node's disk near its reserve.
-pub(super) async fn admit(node: &Node, to: &dyn Destination, bytes: u64) -> Result<(), Error> {
+pub(in crate::backup) async fn admit(
+    node: &Node,
+    to: &dyn Destination,
+    bytes: u64,
+) -> Result<(), Error> {
     let needed_bytes = node.space.stops_at(Work::Background).saturating_add(bytes);
     // The log and the states may have disks of their own.
     let directories = ["", LOG_FOLDER, STATE_FOLDER].map(|name| node.options.data.join(name));

@@ -46,6 +46,9 @@ would restart every pod.
 - {name: RDB_BACKUP_KEEP_DAILY, value: {{ quote .Values.backup.keepDaily }}}
 - {name: RDB_BACKUP_RECIPIENTS, value: {{ join "," .Values.backup.recipients | quote }}}
 {{- end }}
+{{- if .Values.backup.continuous }}
+- {name: RDB_BACKUP_CONTINUOUS, value: "true"}
+{{- end }}
 {{- if or .Values.backup.to .Values.restore.from }}
 - {name: RDB_BACKUP_S3_ENDPOINT, value: {{ quote .Values.s3.endpoint }}}
 - {name: RDB_BACKUP_S3_REGION, value: {{ quote .Values.s3.region }}}

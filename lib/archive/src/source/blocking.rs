@@ -13,7 +13,7 @@ use crate::destination::Download;
 use crate::{Destination, Error};
 
 /// Waits for a future.
-pub(super) fn run<T: Send>(
+pub(crate) fn run<T: Send>(
     work: impl Future<Output = Result<T, Error>> + Send,
 ) -> Result<T, Error> {
     thread::scope(|scope| {
@@ -22,7 +22,7 @@ pub(super) fn run<T: Send>(
     })
 }
 
-fn block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 

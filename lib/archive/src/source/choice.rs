@@ -103,7 +103,7 @@ impl Candidate {
         self.cluster.zip(cluster).is_none_or(|(own, wanted)| own == wanted)
     }
 
-    fn is_selected(&self, options: &SourceOptions) -> bool {
+    pub(super) fn is_selected(&self, options: &SourceOptions) -> bool {
         self.may_be_of(options.cluster) && options.at_ms.is_none_or(|at_ms| self.taken_ms <= at_ms)
     }
 }
@@ -137,14 +137,24 @@ pub(super) fn choose<'c>(
         });
         return Err(Error::new(error.kind(), format!("cannot use {file}: {error}{way_out}")));
     }
-    if options.at_ms.is_none() && newest.taken_ms.saturating_sub(options.now_ms) > AHEAD_MS_MAX {
+    reject_future(&file, newest.taken_ms, options)?;
+    Ok(newest)
+}
+
+/// Fails if the newest data is dated in the future, because older dates may then have newer data.
+pub(crate) fn reject_future(
+    what: &Location,
+    time_ms: u64,
+    options: &SourceOptions,
+) -> Result<(), Error> {
+    if options.at_ms.is_none() && time_ms.saturating_sub(options.now_ms) > AHEAD_MS_MAX {
         return Err(Error::invalid(format!(
-            "{file} is newer than this machine's clock, which shows {}; correct the clock, or \
+            "{what} is newer than this machine's clock, which shows {}; correct the clock, or \
              choose a backup with --at",
             time_text(options.now_ms),
         )));
     }
-    Ok(newest)
+    Ok(())
 }
 
 /// Returns the newest candidate of each cluster.

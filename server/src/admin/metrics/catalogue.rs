@@ -115,6 +115,10 @@ metrics! {
         "When the newest scheduled backup in the node's destination was taken, or 0.";
     BACKUP_PERIOD: Gauge "rdb_backup_period_seconds" [],
         "The time between scheduled backups, or 0 if the node takes none.";
+    BACKUP_CONTINUOUS: Gauge "rdb_backup_continuous" [],
+        "1 if the node has backup.continuous.";
+    BACKUP_RECOVERY_POINT: Gauge "rdb_backup_recovery_point_timestamp_seconds" [],
+        "The time before which the continuous backup has all acknowledged writes, or 0.";
     BACKUP_FAILURES: Counter "rdb_backup_failures_total" [],
         "Failed attempts to take a scheduled backup or to delete old ones.";
 

@@ -228,6 +228,7 @@ fn schedule(to: &Memory, keep_last: usize) -> Schedule {
         periods: Periods { every: EVERY, offset: Duration::ZERO },
         retention: Some(Retention { keep_last, keep_daily: 0 }),
         recipients: Vec::new(),
+        is_continuous: false,
     }
 }
 

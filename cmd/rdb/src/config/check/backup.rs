@@ -32,10 +32,14 @@ pub(super) fn settings(check: &mut Checker<'_>, data: &Path) -> Option<Backup> {
     }
 
     let s3 = s3(check);
-    let to = match check.optional(&setting::BACKUP_TO, path) {
-        Some(directory) => Location::Path(directory),
-        None => parsed(&check.optional(&setting::BACKUP_TO, text)?),
-    };
+    let is_continuous = check.is_on(&setting::BACKUP_CONTINUOUS);
+    let directory = check.optional(&setting::BACKUP_TO, path).map(Location::Path);
+    let to = directory.or_else(|| Some(parsed(&check.optional(&setting::BACKUP_TO, text)?)));
+    if is_continuous && to.is_none() {
+        check.reject(&setting::BACKUP_CONTINUOUS, "needs backup.to");
+    }
+
+    let to = to?;
     match &to {
         Location::Path(directory) if is_inside(directory, data) => {
             let reason = "must be outside node.data_dir, or the backups are lost with the data";
@@ -49,7 +53,7 @@ pub(super) fn settings(check: &mut Checker<'_>, data: &Path) -> Option<Backup> {
         }
     }
 
-    Some(Backup { to, s3, periods, retention, recipients })
+    Some(Backup { to, s3, periods, retention, recipients, is_continuous })
 }
 
 fn periods(check: &mut Checker<'_>) -> Periods {

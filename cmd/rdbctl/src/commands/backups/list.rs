@@ -1,10 +1,11 @@
-//! `rdbctl backups list`: shows the complete backups in a destination.
+//! `rdbctl backups list`: shows the complete backups in a destination, and the periods of its logs.
 
 use std::path::PathBuf;
 
 use api::ClusterId;
 use api::auth::audit::time_text;
-use archive::{Location, S3Options, Stored};
+use archive::log::{Catalogue, Period};
+use archive::{Destination, Location, S3Options, Stored};
 use clap::Args;
 use cli::backup::{S3Args, parse_cluster};
 use serde_json::{Value, json};
@@ -20,7 +21,8 @@ use crate::table::Table;
   rdbctl backups list /var/backups/rdb
   rdbctl backups list s3://bucket/prod --s3-region eu-west-1 -o json
 
-To restore one of them, pass its time to --at.")]
+To restore one of them, pass its time to --at. A row of the kind `continuous` is a period, of which
+you can pass any instant.")]
 pub(crate) struct ListArgs {
     /// A directory or `s3://BUCKET/PREFIX`, as in the setting `backup.to`.
     destination: PathBuf,
@@ -54,9 +56,38 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<Output, Co
     for backup in &listing.backups {
         table.add(cells(backup));
     }
-    let objects = || listing.backups.iter().map(|backup| object(&location, backup)).collect();
+    let periods = periods(&*destination, args.cluster).await?;
+    for (cluster, Period { from_ms, to_ms }) in &periods {
+        let taken = format!("{}/{}", time_text(*from_ms), time_text(*to_ms));
+        table.add([&cluster.to_string(), &taken, "-", "-", "continuous", "-"].map(str::to_owned));
+    }
+
+    let objects = || {
+        let backups = listing.backups.iter().map(|backup| object(&location, backup));
+        let periods = periods.iter().map(|(id, it)| json!({"cluster": id, "continuous": it}));
+        backups.chain(periods).collect()
+    };
     let note = table.is_empty().then(|| format!("no complete backup was found in {location}"));
     Ok(Output { note, ..table.render(context.format(), objects).into() })
+}
+
+/// Returns the periods in which the continuous backups can restore any instant.
+async fn periods(
+    from: &dyn Destination,
+    wanted: Option<ClusterId>,
+) -> Result<Vec<(ClusterId, Period)>, archive::Error> {
+    let clusters = match wanted {
+        Some(cluster) => vec![cluster],
+        None => archive::clusters(from).await?,
+    };
+
+    let mut all = Vec::new();
+    for cluster in clusters {
+        let periods = Catalogue::list(from, cluster).await?.periods();
+        all.extend(periods.into_iter().map(|period| (cluster, period)));
+    }
+    all.sort_by_key(|(_, period)| period.from_ms);
+    Ok(all)
 }
 
 fn cells(backup: &Stored) -> [String; 6] {

@@ -8,7 +8,7 @@ use clap::Args;
 use client::bulk::{Backups, NodeBackups};
 use serde_json::json;
 
-use crate::commands::status::screen::problem_list;
+use crate::commands::status::screen::{problem_list, recovery_point_line};
 use crate::context::Connection;
 use crate::error::{CommandError, read_error};
 use crate::exit::Exit;
@@ -27,8 +27,8 @@ const NO_SCHEDULE: &str =
   rdbctl backups status -o json
 
 The exit code is 10 if a destination has had no backup for two periods, if backups no longer fit, if
-nodes disagree on retention or encryption, if replicas differ, or if no reachable node takes
-backups.")]
+the recovery point is over a minute old, if nodes disagree on retention or encryption, if replicas
+differ, or if no reachable node takes backups.")]
 pub(crate) struct StatusArgs;
 
 pub(super) async fn run(connection: &Connection) -> Result<Output, CommandError> {
@@ -37,6 +37,7 @@ pub(super) async fn run(connection: &Connection) -> Result<Output, CommandError>
     let is_unhealthy = backups.overdue
         || backups.is_empty()
         || backups.replicas_differ
+        || backups.continuous().is_some_and(|continuous| continuous.behind)
         || backups.nodes.iter().any(needs_operator);
     Ok(Output {
         text: render(&backups, connection.format()),
@@ -53,6 +54,7 @@ fn render(backups: &Backups, format: OutputFormat) -> String {
         OutputFormat::Table if backups.is_empty() => String::new(),
         OutputFormat::Table => {
             table(backups, format).aligned_with_names(&["TO"])
+                + &recovery_point_line(backups)
                 + &problem_list(&backup_problems(backups))
         }
     }

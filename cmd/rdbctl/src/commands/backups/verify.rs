@@ -21,7 +21,9 @@ use crate::output::{self, Output};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl backup verify night.backup -o json
-  rdbctl backup verify s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt")]
+  rdbctl backup verify s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt
+
+To check a continuous backup, run `rdb recover DESTINATION --dry-run`.")]
 pub(crate) struct VerifyArgs {
     /// A backup file or S3 object, a directory or `s3://BUCKET/PREFIX`, or `-` for stdin.
     source: PathBuf,
@@ -35,7 +37,7 @@ pub(super) fn run(context: &Context, args: &VerifyArgs) -> Result<Output, Comman
     let (name, bytes) = if is_stream(source) {
         (source.display().to_string(), open_stream(source, flags)?)
     } else {
-        let source = BackupSource::resolve(source, flags, verbosity)?;
+        let source = BackupSource::resolve_file(source, flags, verbosity)?;
         (source.to_string(), source.input()?)
     };
     let mut progress = output::progress(verbosity);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use api::GroupId;
 use api::auth::audit::time_text;
 use api::health::{ClusterProblem, GroupHealth, NodeHealth, Notice, Report, notices, summary};
-use client::bulk::NodeBackups;
+use client::bulk::{Backups, NodeBackups};
 use client::cluster::{GroupState, Step, Transfer};
 use client::status::PeerLatency;
 use serde::Serialize;
@@ -61,6 +61,7 @@ fn screen(report: &Report, problems: &[ClusterProblem]) -> String {
         text += &format!("{moving}{}\n", escape_field(&left));
     }
     text.extend(report.backups.destinations().into_iter().map(backup_line));
+    text.push_str(&recovery_point_line(&report.backups));
 
     if !report.nodes.is_empty() {
         text += &format!("\n{}", node_table(report).aligned());
@@ -113,6 +114,13 @@ fn backup_line(node: &NodeBackups) -> String {
         format!("{}, {} rows, {size}", time_text(last.taken_ms), last.rows)
     });
     format!("newest backup in {}: {newest}\n", escape_field(&node.to))
+}
+
+/// Returns the line about the continuous backup, which is empty without one.
+pub(crate) fn recovery_point_line(backups: &Backups) -> String {
+    let Some(continuous) = backups.continuous() else { return String::new() };
+    let time = continuous.recovery_point_ms.map_or("none yet".to_owned(), time_text);
+    format!("recovery point: {time}\n")
 }
 
 fn node_table(report: &Report) -> Table {

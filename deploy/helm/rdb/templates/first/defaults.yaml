@@ -7,7 +7,7 @@ It puts back the sections that Helm drops: those that a values file leaves empty
 {{- define "rdb.defaults" }}
 affinity: {}
 auth: {}
-backup: {every: 1h, keepLast: 24, keepDaily: 14, recipients: []}
+backup: {continuous: false, every: 1h, keepLast: 24, keepDaily: 14, recipients: []}
 clusterSettings: {}
 commonAnnotations: {}
 commonLabels: {}
