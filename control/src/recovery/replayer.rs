@@ -89,7 +89,7 @@ impl<'a> Replayer<'a> {
 
         let index = entry.log_id.index;
         let Some(next) = group.next.filter(|next| *next <= index) else { return Ok(()) };
-        if index > next && !InjectedBug::ArchiveGapIgnored.is_active() {
+        if index > next {
             let why = format!("the entries {next} to {} of group {gid} are missing", index - 1);
             return Err(ReplayError::Damaged(why));
         }

@@ -111,8 +111,7 @@ bugs! {
     EveryLeaderYields = "every-leader-yields",
     /// A leader gives the archiver entries that are not committed (LOG-1).
     ArchivesUncommitted = "archives-uncommitted",
-    /// The archiver continues its series after entries were purged, and a replay accepts that
-    /// (LOG-2).
+    /// The archiver continues its series after entries were purged (LOG-2).
     ArchiveGapIgnored = "archive-gap-ignored",
     /// A replay releases shards that no other group has whole (LOG-3).
     ReplayReleasesEarly = "replay-releases-early",

@@ -4,6 +4,7 @@
 //! sim --list-scenarios` describes each one.
 
 pub mod agreement;
+pub mod archives;
 pub mod backlog;
 pub mod bounds;
 pub mod checkpoints;
@@ -45,7 +46,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 38] = [
+pub static ALL: [&[Scenario]; 39] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -78,6 +79,7 @@ pub static ALL: [&[Scenario]; 38] = [
     &locks::ALL,
     &bounds::ALL,
     &schedules::ALL,
+    &archives::ALL,
     &zones::ALL,
     &leader_zone::ALL,
     &stalls::ALL,

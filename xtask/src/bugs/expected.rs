@@ -59,7 +59,7 @@ const SCRIPTS: Layer = test("wal", "wal", "script::every_script_holds_in_memory_
 const RULES: Layer = test("fitness", "scripts", "every_script_holds");
 
 /// Every bug. `tidy` compares this with the list in `failpoints`.
-pub(crate) const EXPECTED: [Expected; 33] = [
+pub(crate) const EXPECTED: [Expected; 37] = [
     Expected { bug: "read-without-quorum", layer: sim(16), says: &["(version_order)", "(wgl)"] },
     Expected {
         bug: "join-round-in-flight",
@@ -187,6 +187,26 @@ pub(crate) const EXPECTED: [Expected; 33] = [
     Expected { bug: "restart-for-one-replica", layer: RULES, says: &[r#""outvoted""#] },
     Expected { bug: "one-peer-is-proof", layer: RULES, says: &[r#""lag""#] },
     Expected { bug: "every-leader-yields", layer: RULES, says: &[r#""overload""#] },
+    Expected {
+        bug: "archives-uncommitted",
+        layer: Layer::Scenario("archive_cut_off"),
+        says: &["the replayed", "the replay failed"],
+    },
+    Expected {
+        bug: "archive-gap-ignored",
+        layer: Layer::Scenario("archive_purges"),
+        says: &["the replayed keys", "the replay failed"],
+    },
+    Expected {
+        bug: "replay-releases-early",
+        layer: Layer::Scenario("archive_skewed_move"),
+        says: &["it lacks shards"],
+    },
+    Expected {
+        bug: "base-deleted-early",
+        layer: Layer::Scenario("archive_purges"),
+        says: &["the periods"],
+    },
 ];
 
 impl fmt::Display for Expected {

@@ -188,7 +188,7 @@ pub(super) const STEPS: &[Step] = &[
         .tools(&[Nextest, Protoc, Toolset::S3])
         .minutes(2)
         .in_turn(4)
-        .own_files(&["lib/archive/", "tests/cluster/tests/backups/s3"])
+        .own_files(&["lib/archive/", "tests/cluster/tests/backups/s3", "docs/operations/site.md"])
         .affected_by(PRODUCT),
     // This basic test checks less if the tools are missing, as they may be before setup.
     Step::new(Clusters, "lmdb-tools", "cargo xtask test folder_is_read_by_the_systems_tools")

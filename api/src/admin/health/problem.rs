@@ -150,7 +150,7 @@ fn continuous_backup_problem(backups: &Backups) -> Option<ClusterProblem> {
     };
     Some(ClusterProblem::new(
         format!("the continuous backup {state}{cause}"),
-        "it needs its destination, and a majority in every group; the nodes try again by themselves",
+        "it needs its destination, and a majority in every group; the nodes keep trying",
     ))
 }
 

@@ -4,6 +4,7 @@
 //!
 //! * LOG-1: a segment has only committed entries, so overlapping segments agree.
 
+use std::future::ready;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -11,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use api::wire::peer;
-use api::{GroupId, NodeId};
+use api::{GroupId, NodeId, Unavailable};
 use failpoints::InjectedBug;
 use raft::consensus::{Entry, message};
 use raft::group::Group;
@@ -125,10 +126,7 @@ fn replicas(cluster: &Cluster, gid: GroupId) -> Vec<NodeId> {
 
 /// Returns an index that covers all that the group had committed before the call.
 pub(in crate::backup) async fn confirm_end(group: &Group) -> Result<peer::LogEnd, Status> {
-    if !InjectedBug::ArchivesUncommitted.is_active() {
-        group.catch_up(CONFIRM_TIMEOUT).await.map_err(unavailable)?;
-    }
-    let index = committed_index(group).ok_or_else(|| unavailable("its log is empty"))?;
+    let index = committed_index(group, group.catch_up(CONFIRM_TIMEOUT)).await?;
 
     let group_ms = group.now_ms();
     Ok(peer::LogEnd { index, lead_ms: group_ms.saturating_sub(group.clock_ms()) })
@@ -143,8 +141,10 @@ pub(in crate::backup) async fn read_entries(
     if group.divergence.get().is_some() {
         return Err(unavailable("the replica has diverged"));
     }
-    let last = committed_index(group).min(Some(last)).filter(|last| *last >= first);
-    let last = last.ok_or_else(|| unavailable("the replica is behind"))?;
+    let last = last.min(committed_index(group, ready(Ok(()))).await?);
+    if last < first {
+        return Err(unavailable("the replica is behind"));
+    }
 
     let entries = group.log.read(first..last + 1, BATCH_BYTES).await.map_err(unavailable)?;
     match entries.first() {
@@ -153,8 +153,16 @@ pub(in crate::backup) async fn read_entries(
     }
 }
 
-fn committed_index(group: &Group) -> Option<u64> {
-    let is_broken = InjectedBug::ArchivesUncommitted.is_active();
-    let last = if is_broken { group.log.last_log_id() } else { group.committed() };
-    last.map(|last| last.index)
+/// Returns the last index that the replica knows to be committed, once `wait` has ended.
+async fn committed_index(
+    group: &Group,
+    wait: impl Future<Output = Result<(), Unavailable>>,
+) -> Result<u64, Status> {
+    let last = if InjectedBug::ArchivesUncommitted.is_active() {
+        group.log.last_log_id()
+    } else {
+        wait.await.map_err(unavailable)?;
+        group.committed()
+    };
+    last.map(|last| last.index).ok_or_else(|| unavailable("its log is empty"))
 }

@@ -220,7 +220,7 @@ fn slow_uploads(scene: &mut Scene<'_, '_>) -> Checked {
     scene.until(3 * EVERY, "its turn is passed on", |scene| !running(scene).is_empty()).map(drop)
 }
 
-fn schedule(to: &Memory, keep_last: usize) -> Schedule {
+pub(super) fn schedule(to: &Memory, keep_last: usize) -> Schedule {
     let to: Arc<dyn Destination> = Arc::new(to.clone());
     Schedule {
         to: to.location().to_string(),
@@ -239,7 +239,7 @@ fn start(scene: &Scene<'_, '_>, nodes: &[usize], to: &Memory, keep_last: usize) 
     }
 }
 
-fn start_until(
+pub(super) fn start_until(
     scene: &Scene<'_, '_>,
     n: usize,
     schedule: Schedule,
@@ -272,11 +272,11 @@ fn verified(scene: &mut Scene<'_, '_>, files: &Memory) -> Checked<Vec<Stored>> {
     })?
 }
 
-fn status(scene: &Scene<'_, '_>, n: usize) -> NodeBackups {
+pub(super) fn status(scene: &Scene<'_, '_>, n: usize) -> NodeBackups {
     scene.testbed.node(n).backups().unwrap_or_default()
 }
 
-fn now_ms(scene: &Scene<'_, '_>) -> u64 {
+pub(super) fn now_ms(scene: &Scene<'_, '_>) -> u64 {
     EPOCH_MS + millis(scene.testbed.sim.elapsed())
 }
 
