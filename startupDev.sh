@@ -36,9 +36,10 @@ have changed are restarted one at a time, so that the cluster stays available.
   --binaries DIRECTORY  use rdb and rdbctl from DIRECTORY instead of building them
   --restore SOURCE      create the cluster from a backup file, an etcd snapshot, or the newest
                         backup in a directory or in s3://BUCKET/PREFIX; never overwrites data
-    --at TIME           use the newest backup at or before TIME, such as 2027-01-05T10:00:00Z
+    --at TIME           restore the data as of TIME, such as 2027-01-05T10:00:00Z
     --cluster ID        use this cluster's backups, if SOURCE has those of several
     --identity FILE     decrypt the backup with this age key
+    --copy              create a copy that replaces no cluster, as for a drill
     --drop-tokens       make the backup's tokens invalid [default: --keep-tokens]
     --bump-revision N   continue the revisions N above the larger of 2^40 and the saved one
     --into COLLECTION   the collection for an etcd snapshot's keys [default: etcd]
@@ -83,7 +84,7 @@ main() {
             set_restore_option "$1" "$2"
             shift
             ;;
-        --keep-tokens | --drop-tokens) set_restore_option "$1" ;;
+        --keep-tokens | --drop-tokens | --copy) set_restore_option "$1" ;;
         --help | -h)
             usage
             return

@@ -3,8 +3,9 @@
 #
 # The backup is chosen and verified before any node starts. A temporary container then runs
 # `rdb restore` in place of the first node, and sends the rows to the others. Until that succeeds,
-# the file `restoring` has two lines: the user's arguments, and the chosen backup. A repeated
-# command thus resumes with the same backup, and a plain start cannot bootstrap an empty cluster.
+# the file `restoring` has three lines: the user's arguments, the chosen backup, and the flags that
+# choose an instant if that is a destination. A repeated command thus resumes with the same backup,
+# and a plain start cannot bootstrap an empty cluster.
 
 # Shows warnings, and what the node waits for.
 readonly restore_log=warn,node::shared=info,server::auth=error
@@ -23,7 +24,7 @@ set_restore_option() {
         restore_identity+=$(cat "$(absolute "$2")" 2>/dev/null)$'\n' ||
             fail "cannot read the file after --identity" "pass the file that age-keygen wrote"
         ;;
-    --keep-tokens | --drop-tokens) restore_flags+=("$1") ;;
+    --keep-tokens | --drop-tokens | --copy) restore_flags+=("$1") ;;
     --bump-revision)
         # `rdb restore` would reject it only after the other nodes have started.
         if [[ ! $2 =~ ^[0-9]{1,16}$ ]] || [ "$2" -gt $((1 << 52)) ]; then
@@ -46,12 +47,12 @@ restore_arguments() {
 check_restore() {
     local arguments
     readonly restoring=$RDB_HOME/rdb/restoring
-    resumed_backup=''
+    resumed_backup='' instant=''
     [[ -n $restore_source || -z $restore_identity${restore_choice[*]:-}${restore_flags[*]:-} ]] ||
-        fail "--at, --cluster, --identity, the token flags, --bump-revision and --into need --restore" \
+        fail "--at, --cluster, --identity, --copy, the token flags, --bump-revision and --into need --restore" \
             "./startupDev.sh --help"
     if [ -f "$restoring" ] && cluster_exists; then
-        { IFS= read -r arguments && IFS= read -r resumed_backup; } <"$restoring"
+        { IFS= read -r arguments && IFS= read -r resumed_backup && { read -r instant || true; }; } <"$restoring"
         [ "$arguments" = "$(restore_arguments)" ] ||
             fail "the restore of $resumed_backup is incomplete" \
                 "resume it with ./startupDev.sh$arguments, or abandon it with ./stopDev.sh --move-data"
@@ -76,8 +77,8 @@ restore() {
     # shellcheck disable=SC2207
     names=($(nodes member))
     [ -n "$backup" ] || choose_backup
-    say "restoring $backup"
-    printf '%s\n' "$(restore_arguments)" "$backup" | write_private "$restoring"
+    say "restoring $backup${instant:+ $instant}"
+    printf '%s\n' "$(restore_arguments)" "$backup" "$instant" | write_private "$restoring"
     # A killed script leaves its container running, and those of the old cluster must not start.
     docker rm --force "${RDB_PREFIX:-}"{rdb_restore,rdbproxy,"${names[0]}"} >/dev/null 2>&1 || true
     rm -f "$token"
@@ -102,11 +103,14 @@ load_backup() {
     local backup=$1 first=$2 secret
     shift 2
     if ! is_s3 "$backup" && ! nodes_may -r "$backup"; then
+        [ -z "$instant" ] || fail "the nodes cannot read $backup" "let all users read its files"
         write_for_nodes "$restoring.backup" <"$backup"
         backup=$restoring.backup
     fi
     [ $# -eq 0 ] || up "$@"
     prepare_reader "$backup" ro,z
+    # shellcheck disable=SC2206
+    reader_arguments+=($instant)
     secret=$(with_identity "${compose[@]}" run --rm -T --name "${RDB_PREFIX:-}rdb_restore" \
         --use-aliases "${reader_options[@]}" "$first" restore "${reader_arguments[@]}" \
         ${restore_flags[@]+"${restore_flags[@]}"} --log-level "$restore_log") ||
@@ -117,14 +121,17 @@ load_backup() {
     say "see $token"
 }
 
-# Sets the caller's `backup` to the path or URL of a verified backup or etcd snapshot.
+# Sets the caller's `backup` to the path or URL of a verified backup or etcd snapshot, or to a
+# destination whose continuous backup is newer. In that case, it also sets `instant`.
 choose_backup() {
+    local replays='as with (--cluster [0-9a-f]+ --at [0-9T:.Z-]+)'
     say "verifying the backup"
     prepare_reader "$restore_source" ro
     if backup=$(verify_backup); then
         [ -z "$restore_into" ] ||
             fail "--into is only for an etcd snapshot" "leave it out to restore a backup of rdb"
         backup=${backup#/host}
+        if [[ $backup =~ $replays ]]; then instant=${BASH_REMATCH[1]} backup=$restore_source; fi
     elif [ "$backup" = etcd ] && verify_snapshot; then
         backup=$restore_source
     else
@@ -132,7 +139,8 @@ choose_backup() {
     fi
 }
 
-# Prints the chosen backup. For an etcd snapshot, it prints `etcd` instead of the error, and fails.
+# Prints the chosen backup, and any note on a continuous one. For an etcd snapshot, it prints `etcd`
+# instead of the error, and fails.
 verify_backup() {
     local line
     read_source backup verify -o plain "${reader_arguments[@]}" \
@@ -140,6 +148,7 @@ verify_backup() {
         while IFS= read -r line; do
             case $line in
             *' is an etcd snapshot'*) echo etcd && cat >/dev/null ;;
+            'note: a restore replays'*) echo "$line" ;;
             *) say "$line" ;;
             esac
         done

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::path::Path;
 
 use api::auth::audit::time_text;
-use archive::{Choice, ErrorKind, Input, Location, S3Options, Source};
+use archive::{Choice, ErrorKind, Input, S3Options, Source};
 use backup::Reader;
 use cli::backup::SourceArgs;
 
@@ -38,14 +38,25 @@ impl BackupSource {
         Err(usage(format!("{replay} is newer than any backup file up to then"), &hint))
     }
 
-    /// Like [`Self::resolve`], but ignores a continuous backup.
+    /// Like [`Self::resolve`], but only notes that a continuous backup has newer data.
     pub(crate) fn resolve_file(
         source: &Path,
         args: &SourceArgs,
         verbosity: Verbosity,
     ) -> Result<Self, CommandError> {
-        let options = args.options(S3Options::default())?;
-        Ok(Self::announce(Source::resolve(&Location::from_path(source)?, options)?, verbosity))
+        let (replay, backup) = match args.choose(source, S3Options::default())? {
+            Choice::Backup(backup) => return Ok(Self::announce(backup, verbosity)),
+            Choice::Log(replay, backup) => (replay, backup),
+        };
+
+        let flags = format!("--cluster {} --at {}", replay.cluster(), time_text(replay.time_ms));
+        let check = "`rdb recover DESTINATION --dry-run` checks that log";
+        let note = format!("a restore replays the continuous backup, as with {flags}");
+        let Some(backup) = backup else {
+            return Err(failed(&format!("no backup file is usable, but {note}"), check));
+        };
+        output::note(format_args!("note: {note}; {check}"));
+        Ok(Self::announce(backup, verbosity))
     }
 
     fn announce(source: Source, verbosity: Verbosity) -> Self {

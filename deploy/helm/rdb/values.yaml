@@ -95,7 +95,9 @@ restore:
   into: ""
   # Accepts an etcd snapshot without a checksum, such as the db file of a cleanly stopped member.
   skipHashCheck: false
-  # Use the newest backup at or before this time, such as "2027-01-05T10:00:00Z".
+  # Creates a copy that replaces no cluster, as for a drill.
+  copy: false
+  # Restore the data as of this time, such as "2027-01-05T10:00:00Z".
   at: ""
   # The id of the cluster that took the backup, if the destination has several.
   cluster: ""

@@ -44,6 +44,9 @@ spec:
             {{- if .Values.restore.skipHashCheck }}
             - --skip-hash-check
             {{- end }}
+            {{- if .Values.restore.copy }}
+            - --copy
+            {{- end }}
             {{- with .Values.restore.at }}
             - --at={{ . }}
             {{- end }}
