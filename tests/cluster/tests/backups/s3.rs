@@ -2,3 +2,4 @@
 
 mod destination;
 mod restore;
+mod site;
