@@ -19,21 +19,21 @@ use crate::scene::{Checked, Scene, ensure, same};
 
 /// Continuous backups under faults.
 pub const ALL: [Scenario; 6] = [
-    Scenario::new("archive_faults", NODES, faults)
+    Scenario::new("archive_faults", NODES, archive_faults)
         .with_groups(2)
         .about("Any instant is restored exactly after crashes, moves and a failing destination"),
-    Scenario::new("archive_delayed_group", NODES, delayed_group)
+    Scenario::new("archive_delayed_group", NODES, archive_delayed_group)
         .with_groups(2)
         .about("A group that responds late leaves no hole in the writes of one client"),
-    Scenario::new("archive_skewed_move", NODES, skewed_move)
+    Scenario::new("archive_skewed_move", NODES, archive_skewed_move)
         .with_groups(2)
         .about("A replay keeps a moving shard although its target's clock is ahead"),
-    Scenario::new("archive_cut_off", NODES, cut_off)
+    Scenario::new("archive_cut_off", NODES, archive_cut_off)
         .about("An archiver that leads a minority stores no entry that is never committed"),
-    Scenario::new("archive_purges", NODES, purges)
+    Scenario::new("archive_purges", NODES, archive_purges)
         .with_snapshots()
         .about("A dead destination stops no write, and leaves a gap that retention respects"),
-    Scenario::new("archive_hangs_and_clocks", NODES, hangs_and_clocks)
+    Scenario::new("archive_hangs_and_clocks", NODES, archive_hangs_and_clocks)
         .about("An archiver that hangs at any step yields, and clocks that go back lose nothing"),
 ];
 
@@ -41,7 +41,7 @@ const NODES: usize = 3;
 const ROUND: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-fn faults(scene: &mut Scene<'_, '_>) -> Checked {
+fn archive_faults(scene: &mut Scene<'_, '_>) -> Checked {
     let files = Memory::default();
     let to = files.handle();
     let mut writer = Writer::default();
@@ -74,7 +74,7 @@ fn faults(scene: &mut Scene<'_, '_>) -> Checked {
     writer.check_latest(scene, &files)
 }
 
-fn delayed_group(scene: &mut Scene<'_, '_>) -> Checked {
+fn archive_delayed_group(scene: &mut Scene<'_, '_>) -> Checked {
     let files = Memory::default();
     let mut writer = Writer::default();
     start(scene, &[0], &files, 1_000);
@@ -95,7 +95,7 @@ fn delayed_group(scene: &mut Scene<'_, '_>) -> Checked {
     Ok(())
 }
 
-fn skewed_move(scene: &mut Scene<'_, '_>) -> Checked {
+fn archive_skewed_move(scene: &mut Scene<'_, '_>) -> Checked {
     const SKEW_MS: u64 = 2_000;
 
     let files = Memory::default();
@@ -115,7 +115,7 @@ fn skewed_move(scene: &mut Scene<'_, '_>) -> Checked {
     Ok(())
 }
 
-fn cut_off(scene: &mut Scene<'_, '_>) -> Checked {
+fn archive_cut_off(scene: &mut Scene<'_, '_>) -> Checked {
     let files = Memory::default();
     let mut writer = Writer::default();
     start(scene, &[0], &files, 1_000);
@@ -138,7 +138,7 @@ fn cut_off(scene: &mut Scene<'_, '_>) -> Checked {
     ensure(error.is_some(), || "the cut-off node had no error".to_owned())
 }
 
-fn purges(scene: &mut Scene<'_, '_>) -> Checked {
+fn archive_purges(scene: &mut Scene<'_, '_>) -> Checked {
     let files = Memory::default();
     let to = files.handle();
     let mut writer = Writer::default();
@@ -175,7 +175,7 @@ fn purges(scene: &mut Scene<'_, '_>) -> Checked {
     writer.check_latest(scene, &files)
 }
 
-fn hangs_and_clocks(scene: &mut Scene<'_, '_>) -> Checked {
+fn archive_hangs_and_clocks(scene: &mut Scene<'_, '_>) -> Checked {
     const HOUR_MS: i64 = 3_600_000;
 
     let files = Memory::default();
