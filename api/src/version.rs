@@ -43,6 +43,9 @@ pub const REPORTED_ACTS: u32 = 7;
 /// From this version on, nodes archive the logs if `backup.continuous` is set.
 pub const CONTINUOUS_BACKUP: u32 = 7;
 
+/// From this version on, a bulk load can follow a source that is still written.
+pub const LOAD_UPDATES: u32 = 7;
+
 /// The highest version of this release. Use [`latest`], which tests can raise.
 pub const LATEST: u32 = 7;
 

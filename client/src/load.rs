@@ -1,6 +1,8 @@
 //! Fills a new ordered collection with rows that keep the revisions and leases of another store.
 //!
 //! A load is [`Client::begin_load`], then the leases, then the rows, then [`Client::finish_load`].
+//! To follow a source that is still written, send [`Client::update_load`] instead of leases and
+//! rows, and [`Client::set_load_leases`] at the end.
 //! Until it finishes, all other requests to the collection fail with `loading`. To abandon a load,
 //! drop the collection. Every call needs `admin` on the collection, and takes effect at most once,
 //! however often the client retries it.
@@ -83,8 +85,33 @@ impl Client {
         collection: &str,
         leases: &[(LeaseId, Duration)],
     ) -> Result<(), Error> {
-        let leases = leases.iter().map(|(id, ttl)| json!({"lease": id, "ttl_ms": millis(*ttl)}));
-        self.load_step(collection, json!({"leases": leases.collect::<Value>()})).await
+        self.load_step(collection, json!({"leases": leases_json(leases)})).await
+    }
+
+    /// Like [`Self::load_leases`], but also replaces the TTL of a lease that exists.
+    pub async fn set_load_leases(
+        &self,
+        collection: &str,
+        leases: &[(LeaseId, Duration)],
+    ) -> Result<(), Error> {
+        self.load_step(collection, json!({"set_leases": leases_json(leases)})).await
+    }
+
+    /// Adds or replaces `rows`, and deletes keys, as of the source's `revision`. Together, they may
+    /// be [`ITEMS_MAX`] different keys.
+    ///
+    /// This creates the unknown leases of the rows, and deletes each lease that loses its last row.
+    pub async fn update_load(
+        &self,
+        collection: &str,
+        revision: u64,
+        rows: &[Row],
+        deleted: &[Bytes],
+    ) -> Result<(), Error> {
+        let rows: Value = rows.iter().map(Row::json).collect();
+        let deleted: Value = deleted.iter().map(|key| STANDARD.encode(key)).collect();
+        let update = json!({"revision": revision, "rows": rows, "deleted": deleted});
+        self.load_step(collection, json!({"update": update})).await
     }
 
     /// Adds up to [`ITEMS_MAX`] rows, whose leases must have been added before.
@@ -103,4 +130,8 @@ impl Client {
         let request = RestRequest::new("load", Method::POST, &path).ordered(collection);
         self.send(RestRequest { body, ..request }).await.map(drop)
     }
+}
+
+fn leases_json(leases: &[(LeaseId, Duration)]) -> Value {
+    leases.iter().map(|(id, ttl)| json!({"lease": id, "ttl_ms": millis(*ttl)})).collect()
 }

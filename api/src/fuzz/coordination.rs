@@ -107,7 +107,7 @@ fn guarded_push() -> Txn {
 const GUARDED_PUSH: &str = "07 01 02 00000001 00000000 00 03 06 fffffffffffffffe \
     00000001 06 000000016b 00000001 0000000176 01 #6  00000000";
 
-fn actions() -> [(Action, &'static str); 24] {
+fn actions() -> [(Action, &'static str); 26] {
     let write = |lifetime, ordered| Action::Write { operation: put(), lifetime, ordered };
     let grant = |id| Action::Lease(LeaseOp::Grant { id, ttl_ms: 7, owner: "o".into() });
     let maintain = Action::Maintain;
@@ -140,10 +140,22 @@ fn actions() -> [(Action, &'static str); 24] {
             "07 01 06 02 00000001 #9 00000000000007d0",
         ),
         (
-            Action::Load(Load::Rows(vec![loaded])),
+            Action::Load(Load::Rows(vec![loaded.clone()])),
             "07 01 06 03 00000001 000000016b 00000000 #3 00 01 #2 #1 00",
         ),
         (Action::Load(Load::Finish { rows: 1, leases: 2 }), "07 01 06 04 #1 #2"),
+        (
+            Action::Load(Load::Update {
+                revision: 4,
+                rows: vec![loaded],
+                deleted: vec!["d".into()],
+            }),
+            "07 01 06 05 #4 00000001 000000016b 00000000 #3 00 01 #2 #1 00 00000001 0000000164",
+        ),
+        (
+            Action::Load(Load::SetLeases(vec![(lease(), 2_000)])),
+            "07 01 06 06 00000001 #9 00000000000007d0",
+        ),
         (maintain(Maintenance::Expire), "07 00 05 01"),
         (maintain(Maintenance::ExpireKey("k".into())), "07 00 05 02 000000016b"),
         (

@@ -6,9 +6,9 @@
 
 use bytes::Bytes;
 
-use crate::encode_enum;
 use crate::limits::{KEY_BYTES_MAX, LEASE_TTL_MS, LOAD_ITEMS_MAX, TXN_BYTES_MAX};
 use crate::row::{LeaseId, Row};
+use crate::{encode_enum, version};
 
 /// The highest revision that a load accepts. It leaves room for the writes and restores after it.
 const REVISION_MAX: u64 = 1 << 62;
@@ -46,6 +46,18 @@ pub enum Load {
         /// The number of leases that it must have.
         leases: u64,
     },
+    /// Applies changes of a source that is still written. It creates the unknown leases of its
+    /// rows with the shortest TTL, and deletes each lease that loses its last row.
+    Update {
+        /// The source's revision. The collection continues above it.
+        revision: u64,
+        /// The rows to add or replace.
+        rows: Vec<Row>,
+        /// The keys to delete, if they have a row.
+        deleted: Vec<Bytes>,
+    },
+    /// Like [`Self::Leases`], but also replaces the TTL of a lease that exists.
+    SetLeases(Vec<(LeaseId, u64)>),
 }
 
 encode_enum!(Load {
@@ -53,6 +65,8 @@ encode_enum!(Load {
     2 => Leases(leases),
     3 => Rows(rows),
     4 => Finish { rows, leases },
+    5 => Update { revision, rows, deleted },
+    6 => SetLeases(leases),
 });
 
 /// Why a step cannot run in any state.
@@ -84,35 +98,64 @@ pub enum InvalidLoad {
 impl Load {
     /// Checks the step by itself, without looking at the collection.
     pub fn check(&self, value_bytes_max: usize) -> Result<(), InvalidLoad> {
-        let items = match self {
-            Self::Leases(leases) => leases.len(),
-            Self::Rows(rows) => rows.len(),
-            Self::Begin { .. } | Self::Finish { .. } => 0,
-        };
-        match self {
-            _ if items > LOAD_ITEMS_MAX || self.bytes() > TXN_BYTES_MAX => {
-                Err(InvalidLoad::TooLarge)
-            }
-            Self::Begin { revision } if *revision > REVISION_MAX => Err(InvalidLoad::Revision),
-            Self::Leases(leases) => leases.iter().try_for_each(|(id, ttl_ms)| {
-                LEASE_TTL_MS.contains(ttl_ms).then_some(()).ok_or(InvalidLoad::Ttl(*id))
-            }),
-            Self::Rows(rows) => rows.iter().try_for_each(|row| check_row(row, value_bytes_max)),
-            Self::Begin { .. } | Self::Finish { .. } => Ok(()),
+        let leases = self.leases();
+        let items = leases.len() + self.rows().len() + self.deleted().len();
+        if items > LOAD_ITEMS_MAX || self.bytes() > TXN_BYTES_MAX {
+            return Err(InvalidLoad::TooLarge);
         }
+        if self.revision() > Some(REVISION_MAX) {
+            return Err(InvalidLoad::Revision);
+        }
+        if let Some((id, _)) = leases.iter().find(|(_, ttl_ms)| !LEASE_TTL_MS.contains(ttl_ms)) {
+            return Err(InvalidLoad::Ttl(*id));
+        }
+
+        self.deleted().iter().try_for_each(|key| check_key(key))?;
+        self.rows().iter().try_for_each(|row| check_row(row, value_bytes_max))
     }
 
     /// The length of the step's keys and values.
     pub fn bytes(&self) -> usize {
-        if let Self::Rows(rows) = self { rows.iter().map(Row::bytes).sum() } else { 0 }
+        self.rows().iter().map(Row::bytes).chain(self.deleted().iter().map(Bytes::len)).sum()
     }
+
+    /// The source's revision, if the step raises the collection's.
+    pub fn revision(&self) -> Option<u64> {
+        match self {
+            Self::Begin { revision } | Self::Update { revision, .. } => Some(*revision),
+            _ => None,
+        }
+    }
+
+    /// The rows that the step stores.
+    pub fn rows(&self) -> &[Row] {
+        if let Self::Rows(rows) | Self::Update { rows, .. } = self { rows } else { &[] }
+    }
+
+    /// The lowest cluster version at which the step may be proposed.
+    pub fn cluster_version(&self) -> u32 {
+        match self {
+            Self::Update { .. } | Self::SetLeases(_) => version::LOAD_UPDATES,
+            _ => version::MINIMUM,
+        }
+    }
+
+    fn leases(&self) -> &[(LeaseId, u64)] {
+        if let Self::Leases(leases) | Self::SetLeases(leases) = self { leases } else { &[] }
+    }
+
+    fn deleted(&self) -> &[Bytes] {
+        if let Self::Update { deleted, .. } = self { deleted } else { &[] }
+    }
+}
+
+fn check_key(key: &[u8]) -> Result<(), InvalidLoad> {
+    if (1..=KEY_BYTES_MAX).contains(&key.len()) { Ok(()) } else { Err(InvalidLoad::Key) }
 }
 
 fn check_row(row: &Row, value_bytes_max: usize) -> Result<(), InvalidLoad> {
     let lineage = row.lineage.unwrap_or_default();
-    if !(1..=KEY_BYTES_MAX).contains(&row.key.len()) {
-        return Err(InvalidLoad::Key);
-    }
+    check_key(&row.key)?;
     if row.value.len() > value_bytes_max {
         return Err(InvalidLoad::Value(row.key.clone(), value_bytes_max));
     }

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use api::Applied;
+use api::limits::CLIENT_ID_TTL;
+use bytes::Bytes;
 use client::collections::Layout;
 use client::load::{ITEMS_MAX, Row};
 use client::{Client, Error, LeaseId};
 use futures::{StreamExt, TryStreamExt, stream};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::{CommandError, nothing_written, read_error, with_state};
 use crate::exit::Exit;
@@ -19,6 +22,8 @@ const STEP_BYTES: usize = 512 << 10;
 
 /// While one step is synced, the next ones are sent and replicated.
 const STEPS_IN_FLIGHT: usize = 4;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The collection that is loaded.
 pub(crate) struct BulkLoad<'t> {
@@ -63,13 +68,82 @@ impl<'t> BulkLoad<'t> {
         Ok(())
     }
 
-    pub(crate) async fn add_rows(&self, mut rows: &[Row]) -> Result<(), CommandError> {
-        let steps = std::iter::from_fn(|| {
-            let step = rows.split_off(..step_length(rows)?)?;
-            Some(self.client.load_rows(self.name, step))
-        });
+    pub(crate) async fn add_rows(&self, rows: &[Row]) -> Result<(), CommandError> {
+        let steps = steps(rows, row_bytes).map(|step| self.client.load_rows(self.name, step));
         let sent = stream::iter(steps).buffer_unordered(STEPS_IN_FLIGHT).try_collect::<()>();
         sent.await.map_err(read_error)
+    }
+
+    /// Applies the changes of different keys as of the source's `revision`, in at least one step.
+    pub(crate) async fn update(
+        &self,
+        revision: u64,
+        rows: &[Row],
+        deleted: &[Bytes],
+    ) -> Result<(), CommandError> {
+        let send = async |rows: &[Row], deleted: &[Bytes]| {
+            let step = async |client: &Client| {
+                client.update_load(self.name, revision, rows, deleted).await
+            };
+            self.persist(step).await
+        };
+
+        // Deletes go first, because they make room in leases and quotas.
+        let deletes = steps(deleted, Bytes::len).map(|step| send(&[], step));
+        stream::iter(deletes).buffer_unordered(STEPS_IN_FLIGHT).try_collect::<()>().await?;
+
+        let only_revision = (rows.is_empty() && deleted.is_empty()).then_some(rows);
+        let puts = steps(rows, row_bytes).chain(only_revision).map(|step| send(step, &[]));
+        stream::iter(puts).buffer_unordered(STEPS_IN_FLIGHT).try_collect().await
+    }
+
+    pub(crate) async fn set_leases(
+        &self,
+        leases: &[(LeaseId, Duration)],
+    ) -> Result<(), CommandError> {
+        for step in leases.chunks(ITEMS_MAX) {
+            self.persist(async |client| client.set_load_leases(self.name, step).await).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends a step for as long as the cluster is unavailable or full.
+    ///
+    /// An attempt that ran after a later step would bring old rows back. So all attempts have one
+    /// idempotency key, and end while the cluster still remembers it.
+    async fn persist(
+        &self,
+        step: impl AsyncFn(&Client) -> Result<(), Error>,
+    ) -> Result<(), CommandError> {
+        let client = self.client.with_idempotency_key(&format!("{:032x}", rand::random::<u128>()));
+        let mut lost: Option<(Instant, Error)> = None;
+        let mut reported = None;
+        loop {
+            let began = Instant::now();
+            let result = match &lost {
+                None => step(&client).await,
+                Some((deadline, unknown)) => match timeout_at(*deadline, step(&client)).await {
+                    Ok(result) if Instant::now() < *deadline => result,
+                    _ => return Err(read_error(unknown.clone())),
+                },
+            };
+            let Err(error) = result else { return Ok(()) };
+
+            let is_full = matches!(error, Error::Rejected { status: 507, .. });
+            let is_outage = matches!(error, Error::NotApplied { .. } | Error::Unknown { .. });
+            if !(is_full || is_outage) || error.code() == Some("upgrade_pending") {
+                return Err(read_error(error));
+            }
+            if error.applied() != Applied::No {
+                lost.get_or_insert((began + CLIENT_ID_TTL / 2, error.clone()));
+            }
+
+            let code = error.code().map(str::to_owned);
+            if reported.replace(code.clone()) != Some(code) {
+                output::note(format_args!("warning: cannot write to rdb: {error}; still trying"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     pub(crate) async fn finish(&self, rows: u64, leases: u64) -> Result<(), CommandError> {
@@ -141,12 +215,19 @@ impl<'t> BulkLoad<'t> {
     }
 }
 
-/// Returns how many of the rows go into the next step, or `None` if there are none.
-fn step_length(rows: &[Row]) -> Option<usize> {
-    let mut bytes = 0;
-    let fitting = rows.iter().take(ITEMS_MAX).take_while(|row| {
-        bytes += row.key.len() + row.value.len();
-        bytes <= STEP_BYTES
-    });
-    (!rows.is_empty()).then(|| fitting.count().max(1))
+fn row_bytes(row: &Row) -> usize {
+    row.key.len() + row.value.len()
+}
+
+/// Splits items into steps.
+fn steps<T>(mut items: &[T], size: fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = items.iter().take(ITEMS_MAX).take_while(|item| {
+            bytes += size(item);
+            bytes <= STEP_BYTES
+        });
+        // This gives `None` once no item is left.
+        items.split_off(..fitting.count().max(1))
+    })
 }

@@ -195,6 +195,9 @@ impl Collections for Control {
     }
 
     async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {
+        let cluster = &self.node.cluster()?;
+        self.router.require_version(cluster, step.cluster_version(), call.timeout).await?;
+
         let (executed, _) = self.router.submit(call, &name, Action::Load(step)).await?;
         Err(match executed.outcome.verdict {
             Verdict::Done => return Ok(Ack { replay: executed.replay }),

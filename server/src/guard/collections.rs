@@ -255,17 +255,17 @@ impl Guard {
         let call = self.administer(call, &name)?;
         let checked = step.check(self.state.options.etcd_bytes_max());
         checked.map_err(|invalid| HttpError::bad_request(invalid.to_string()))?;
-        if let Load::Begin { revision } = step {
+        if let Some(revision) = step.revision() {
             self.check_load_revision(revision)?;
         }
 
         let _permit = self.allowance.take(|quota| &quota.writes, step.bytes())?;
         self.spend_on_request(step.bytes());
-        let rows = if let Load::Rows(rows) = &step { rows.len() as u64 } else { 0 };
+        let rows = step.rows().len() as u64;
         let act = match step {
             Load::Begin { revision } => Some(Act::BeginLoad { name: name.clone(), revision }),
             Load::Finish { rows, .. } => Some(Act::FinishLoad { name: name.clone(), rows }),
-            Load::Leases(_) | Load::Rows(_) => None,
+            Load::Leases(_) | Load::Rows(_) | Load::Update { .. } | Load::SetLeases(_) => None,
         };
 
         let loaded = self.state.service.load(call.clone(), name, step).await;

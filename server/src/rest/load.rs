@@ -1,7 +1,7 @@
 //! Serves `/v1/collections/C/load`: the steps of a bulk load, one per request.
 
 use api::load::Load;
-use api::row::{Lineage, Row};
+use api::row::{LeaseId, Lineage, Row};
 use serde::Deserialize;
 
 use super::collections::done;
@@ -27,6 +27,20 @@ pub(crate) enum LoadStep {
     Leases(Vec<LoadedLease>),
     /// Adds up to 1,000 rows, after their leases.
     Rows(Vec<LoadedRow>),
+    /// Applies up to 1,000 changes of a source that is still written. It creates the unknown leases
+    /// of its rows, and deletes each lease that loses its last row.
+    Update {
+        /// The source's revision. The collection continues above it.
+        revision: u64,
+        /// The rows to add or replace.
+        #[serde(default)]
+        rows: Vec<LoadedRow>,
+        /// The keys to delete, in base64 with padding.
+        #[serde(default)]
+        deleted: Vec<String>,
+    },
+    /// Adds up to 1,000 leases, or replaces their TTLs.
+    SetLeases(Vec<LoadedLease>),
     /// Opens the collection, and starts its leases.
     Finish {
         /// The number of rows that the collection must have.
@@ -80,18 +94,27 @@ impl LoadStep {
     fn convert(self) -> Result<Load, HttpError> {
         Ok(match self {
             Self::Begin { revision } => Load::Begin { revision },
-            Self::Leases(leases) => {
-                let each = leases.iter().map(|LoadedLease { lease, ttl_ms }| {
-                    bounds::lease_id(lease, "lease").map(|id| (id, *ttl_ms))
-                });
-                Load::Leases(each.collect::<Result<_, _>>()?)
-            }
-            Self::Rows(rows) => {
-                Load::Rows(rows.into_iter().map(LoadedRow::convert).collect::<Result<_, _>>()?)
+            Self::Leases(leases) => Load::Leases(convert_leases(&leases)?),
+            Self::SetLeases(leases) => Load::SetLeases(convert_leases(&leases)?),
+            Self::Rows(rows) => Load::Rows(convert_rows(rows)?),
+            Self::Update { revision, rows, deleted } => {
+                let deleted =
+                    deleted.into_iter().map(|key| Encoding::Base64.decode(key, "deleted"));
+                let deleted = deleted.collect::<Result<_, _>>()?;
+                Load::Update { revision, rows: convert_rows(rows)?, deleted }
             }
             Self::Finish { rows, leases } => Load::Finish { rows, leases },
         })
     }
+}
+
+fn convert_leases(leases: &[LoadedLease]) -> Result<Vec<(LeaseId, u64)>, HttpError> {
+    let convert = |it: &LoadedLease| Ok((bounds::lease_id(&it.lease, "lease")?, it.ttl_ms));
+    leases.iter().map(convert).collect()
+}
+
+fn convert_rows(rows: Vec<LoadedRow>) -> Result<Vec<Row>, HttpError> {
+    rows.into_iter().map(LoadedRow::convert).collect()
 }
 
 impl LoadedRow {

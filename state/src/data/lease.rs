@@ -43,6 +43,11 @@ type LeaseBinding = Option<(LeaseId, u64)>;
 pub(super) struct Bindings(BTreeMap<LeaseId, (u64, u64)>);
 
 impl Bindings {
+    /// Starts with leases that will be created before the rows are stored.
+    pub(super) fn with_new(leases: impl IntoIterator<Item = LeaseId>) -> Self {
+        Self(leases.into_iter().map(|id| (id, (0, 0))).collect())
+    }
+
     /// Checks that a row can be bound to its new lease. A lease must stay small enough to be
     /// revoked in one revision.
     pub(super) fn add(
@@ -155,7 +160,7 @@ impl Mutation<'_, '_> {
     }
 
     /// Sets the time left under a new renewal id. At zero, the lease and its rows are deleted.
-    fn set_remaining(
+    pub(super) fn set_remaining(
         &mut self,
         id: LeaseId,
         lease: LeaseRecord,

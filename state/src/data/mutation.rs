@@ -204,15 +204,30 @@ impl<'a, 't> Mutation<'a, 't> {
         Ok(version)
     }
 
-    /// Stores a row of a bulk load under a key that has none, with the row's own revisions.
-    pub(super) fn insert(&mut self, row: &row::Row) -> Result<(), Fault> {
+    /// Stores a row of a bulk load with its own revisions, or deletes the key's row. Returns the
+    /// lease of the replaced row.
+    pub(super) fn set_loaded(
+        &mut self,
+        key: &[u8],
+        row: Option<&row::Row>,
+    ) -> Result<Option<LeaseId>, Fault> {
         let collection = self.partition.collection;
-        let (slot, ()) = self.find(&row.key, |_| ())?;
-        let attributes = Attributes { expiry_ms: None, lineage: row.lineage };
-        let new = Row::with(collection, &row.key, row.version, attributes, &row.value);
+        let (slot, ()) = self.find(key, |_| ())?;
+        if slot.old.is_none() && row.is_none() {
+            return Ok(None);
+        }
+
+        let new = row.map(|row| {
+            let attributes = Attributes { expiry_ms: None, lineage: row.lineage };
+            Row::with(collection, key, row.version, attributes, &row.value)
+        });
         self.sequence()?;
-        self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), Some(new))?;
-        self.rebind(&row.key, None, row.lease().map(|lease| (lease, new.counted_bytes(&row.key))))
+        self.rows.set(self.txn, &slot.row_key, slot.old.as_ref(), new)?;
+
+        let before = slot.attributes().lease();
+        let after = new.and_then(|new| Some((new.attributes.lease()?, new.counted_bytes(key))));
+        self.rebind(key, before.map(|lease| (lease, slot.bytes())), after)?;
+        Ok(before)
     }
 
     /// Writes or deletes a system row.

@@ -46,6 +46,7 @@ mod early;
 #[cfg(test)]
 mod etcd;
 #[cfg(test)]
+mod etcd_follow;
 mod etcd_import;
 #[cfg(test)]
 mod etcd_outage;

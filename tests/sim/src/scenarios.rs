@@ -25,6 +25,7 @@ pub mod joins;
 pub mod leader_zone;
 pub mod leaders;
 pub mod lease_outages;
+pub mod loads;
 pub mod locks;
 pub mod losses;
 pub mod lost_writes;
@@ -46,7 +47,7 @@ pub mod zones;
 use crate::scenario::Scenario;
 
 /// All scenarios, by topic.
-pub static ALL: [&[Scenario]; 39] = [
+pub static ALL: [&[Scenario]; 40] = [
     &elections::ALL,
     &agreement::ALL,
     &backlog::ALL,
@@ -80,6 +81,7 @@ pub static ALL: [&[Scenario]; 39] = [
     &bounds::ALL,
     &schedules::ALL,
     &archives::ALL,
+    &loads::ALL,
     &zones::ALL,
     &leader_zone::ALL,
     &stalls::ALL,

@@ -43,7 +43,7 @@ use source::{Source, Summary};
   consul kv export | rdbctl import - --collection settings
   rdbctl import snapshot.db
   rdbctl import /var/lib/etcd/member/snap/db --into events --skip-hash-check
-  rdbctl import --from-etcd http://127.0.0.1:2379
+  rdbctl import --from-etcd http://127.0.0.1:2379 --follow
   rdbctl import --from-etcd https://etcd1:2379 events --etcd-cacert ca.crt --etcd-user root
   rdbctl import --from-etcd dump.json --lease-ttl 1h
 

@@ -1,17 +1,24 @@
 //! Runs a real kube-apiserver on rdb. Only the nextest profile `kubernetes` has these tests.
 
 use std::fs;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use api::wire::etcd::LeaseKeepAliveRequest;
+use api::wire::etcd::lease_client::LeaseClient;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use tests::Cluster;
 use tests::ca::{Leaf, TestCa};
 use tests::deadline::until;
 use tests::etcd::{self, Background, Etcd};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tonic::transport::Endpoint;
 
 use super::{WAIT_MAX, number};
 use crate::backups::undo::delete_with_etcdctl;
+use crate::etcd_follow::Follower;
 use crate::etcd_import::Store;
 use crate::etcd_restore::{restore, wipe};
 use crate::etcd_snapshots::save;
@@ -59,7 +66,7 @@ impl Apiserver {
             url: format!("https://localhost:{port}"),
             process: Background::start(&mut command, &root.join("apiserver.log")),
         };
-        let start = std::time::Instant::now();
+        let start = Instant::now();
         for path in ["/readyz", "/api/v1/namespaces/default"] {
             while !this.send(Method::GET, path, None).await.is_ok_and(|it| it.status() == 200) {
                 let is_starting = this.process.is_running() && start.elapsed() < START_MAX;
@@ -266,4 +273,101 @@ async fn kube_apiserver_stays_up_while_its_cluster_is_replaced_from_a_snapshot()
     let version = |map: &Value| number(&map["metadata"]["resourceVersion"]);
     assert!(version(&create(&api, "after").await) > version(&lost));
     assert!(api.process.is_running());
+}
+
+/// Forwards connections to the current `target`, as a load balancer does, and cuts them when that
+/// changes.
+async fn forward(listener: TcpListener, target: watch::Receiver<Option<String>>) {
+    loop {
+        let (mut client, _) = listener.accept().await.unwrap();
+        let mut target = target.clone();
+        let Some(address) = target.borrow_and_update().clone() else { continue };
+        tokio::spawn(async move {
+            let Ok(mut server) = TcpStream::connect(address).await else { return };
+            tokio::select! {
+                _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}
+                _ = target.changed() => {}
+            }
+        });
+    }
+}
+
+/// Renews a lease as a lock's holder does. Returns when a store says that it has ended.
+async fn hold(store: Store, lease: i64, renewed: watch::Sender<Instant>) {
+    loop {
+        let request = futures::stream::iter([LeaseKeepAliveRequest { id: lease }]);
+        if let Ok(stream) = LeaseClient::new(store.0.clone()).lease_keep_alive(request).await
+            && let Ok(Some(response)) = stream.into_inner().message().await
+        {
+            if response.ttl <= 0 {
+                return;
+            }
+            renewed.send_replace(Instant::now());
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// Creates config maps until it is aborted, and lists the acknowledged ones.
+async fn create_maps(api: Arc<Apiserver>, created: watch::Sender<Vec<Value>>) {
+    loop {
+        let map = json!({"metadata": {"generateName": "load-"}});
+        match api.send(Method::POST, MAPS, Some(&map)).await {
+            Ok(response) if response.status() == 201 => {
+                let map = response.json().await.unwrap();
+                created.send_modify(|all| all.push(map));
+            }
+            _ => tokio::time::sleep(Duration::from_millis(100)).await,
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kube_apiserver_leaves_a_live_etcd_without_losing_a_write_or_a_lock() {
+    let mut cluster = Cluster::start_with(tests::Options::default().nodes(1).groups(1)).await;
+    let [rdb_url] = cluster.listen_etcd(0, ["http://"]).await;
+    let mut etcd = Etcd::start();
+    let address = |url: &str| Some(url.trim_start_matches("http://").to_owned());
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (target, targets) = watch::channel(address(etcd.url()));
+    tokio::spawn(forward(listener, targets));
+    let store = || Store(Endpoint::from_shared(url.clone()).unwrap().connect_lazy());
+
+    let api = Arc::new(Apiserver::start(&cluster, &url).await);
+    let (created, mut maps) = watch::channel(Vec::new());
+    let writers = [(); 4].map(|()| tokio::spawn(create_maps(Arc::clone(&api), created.clone())));
+    store().grant(7, 15).await;
+    let locked = store().put("/lock/7", "", 7).await;
+    let (renewed, mut renewals) = watch::channel(Instant::now());
+    let holder = tokio::spawn(hold(store(), 7, renewed));
+
+    let mut follower = Follower::start(&cluster, etcd.url());
+    follower.wait_output("caught up").await;
+    let copied = maps.borrow().len();
+    drop(maps.wait_for(|all| all.len() > copied + 200).await);
+
+    target.send_replace(None);
+    follower.press_enter();
+    follower.ends_with(0, "imported").await;
+    target.send_replace(address(&rdb_url));
+    let switched = Instant::now();
+    etcd.stop();
+
+    let before = maps.borrow().len();
+    drop(maps.wait_for(|all| all.len() > before + 100).await);
+    writers.iter().for_each(tokio::task::JoinHandle::abort);
+    let acknowledged = maps.borrow().clone();
+    let listed = api.call(Method::GET, "", None, 200).await;
+    for map in &acknowledged {
+        let is_same = |item: &Value| item["metadata"] == map["metadata"];
+        assert!(listed["items"].as_array().unwrap().iter().any(is_same), "{map} is lost");
+    }
+
+    drop(renewals.wait_for(|at| *at > switched).await);
+    assert!(!holder.is_finished());
+    let keys = store().keys_at(0).await.unwrap();
+    let lock = keys.iter().find(|kv| kv.key == "/lock/7").unwrap();
+    assert_eq!((lock.create_revision, lock.lease), (locked, 7));
 }

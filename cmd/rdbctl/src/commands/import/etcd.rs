@@ -2,8 +2,10 @@
 //!
 //! The source is a running [`server`], a [`snapshot`] or a [`dump`], and is read twice. The first
 //! pass fills an [`inventory`], which validates it. The second sends it as a [`BulkLoad`].
+//! A server that is still written is read once, by [`follow`].
 
 mod dump;
+mod follow;
 mod inventory;
 mod server;
 mod snapshot;
@@ -53,6 +55,10 @@ pub(super) struct EtcdFlags {
         "no_quotes",
     ])]
     pub(super) from_etcd: Option<String>,
+    /// Copy while etcd serves, and keep up with its changes. Once its clients are stopped, press
+    /// Enter, or write a line to stdin, to switch.
+    #[arg(long, requires = "from_etcd", conflicts_with_all = ["dry_run", "bump_revision"])]
+    follow: bool,
     /// CA certificates of the source, in PEM [default: the system's].
     #[arg(long, value_name = "FILE", requires = "from_etcd")]
     etcd_cacert: Option<PathBuf>,
@@ -101,6 +107,15 @@ struct Migration {
     progress: Progress,
 }
 
+/// What a source had.
+struct Imported {
+    revision: u64,
+    rows: u64,
+    /// The length of its keys and values, if they were all counted at that revision.
+    bytes: Option<u64>,
+    leases: u64,
+}
+
 /// Imports the source of `--from-etcd`.
 pub(super) async fn run(
     global: &GlobalFlags,
@@ -112,6 +127,10 @@ pub(super) async fn run(
         if from.contains("://") {
             let server = Server::connect(from, &args.etcd, global.timeout).await?;
             return Ok(EtcdSource::Server(Box::new(server)));
+        }
+        if args.etcd.follow {
+            let hint = "give --from-etcd the URL of a running etcd, such as https://etcd1:2379";
+            return Err(usage("--follow cannot follow a file".to_owned(), hint));
         }
         let source = Source::open(Path::new(from), args).await.map_err(|failure| {
             let hint =
@@ -170,7 +189,9 @@ async fn migrate(
             }
             Err(failure) => return Err(failure.clone()),
         };
-        if let EtcdSource::Server(server) = &mut source {
+        if let EtcdSource::Server(server) = &mut source
+            && !args.etcd.follow
+        {
             server.start(args.dry_run, &mut progress).await?;
         }
         Ok((source, limit.unwrap_or(VALUE_BYTES_HARD_MAX).max(ETCD_REQUEST_BYTES_MAX)))
@@ -181,28 +202,36 @@ async fn migrate(
         progress.note(NOT_BUMPED);
     }
 
-    let mut migration = Migration { source, bump, progress };
-    let validated = Box::pin(until_interrupted(Exit::Interrupted, migration.validate(limit))).await;
-    let inventory = validated.map_err(nothing_written)?;
-    if !args.dry_run {
-        Box::pin(migration.load(&BulkLoad::new(&client?, &collection, "import"), &inventory))
-            .await?;
-    }
-    let Inventory { revision, rows, bytes, ref leases, .. } = inventory;
-    let leases = leases.len();
-    Ok(Output::from(match global.output {
+    let imported = match source {
+        EtcdSource::Server(server) if args.etcd.follow => {
+            let client = client?;
+            let target = BulkLoad::new(&client, &collection, "import");
+            Box::pin(follow::run(*server, &target, limit, progress)).await?
+        }
+        source => {
+            let client = if args.dry_run { None } else { Some(client?) };
+            let target = client.as_ref().map(|client| BulkLoad::new(client, &collection, "import"));
+            Box::pin(Migration { source, bump, progress }.run(target.as_ref(), limit)).await?
+        }
+    };
+    Ok(report(global, &collection, &imported, args.dry_run))
+}
+
+fn report(global: &GlobalFlags, collection: &str, imported: &Imported, dry_run: bool) -> Output {
+    let Imported { revision, rows, bytes, leases } = imported;
+    Output::from(match global.output {
         Some(OutputFormat::Json | OutputFormat::Ndjson) => {
             let result = json!({
                 "collection": collection, "rows": rows, "bytes": bytes, "leases": leases,
-                "source_revision": revision, "dry_run": args.dry_run,
+                "source_revision": revision, "dry_run": dry_run,
             });
             format!("{result}\n")
         }
         _ => format!(
             "{} {rows} rows and {leases} leases at revision {revision} into {collection}\n",
-            if args.dry_run { "dry run: would import" } else { "imported" },
+            if dry_run { "dry run: would import" } else { "imported" },
         ),
-    }))
+    })
 }
 
 /// Returns the target's name. With `--from-etcd`, it may be the command's `argument`.
@@ -221,6 +250,22 @@ fn collection(args: &ImportArgs, argument: Option<&Path>) -> Result<String, Comm
 }
 
 impl Migration {
+    /// Validates the source, and then loads it into `target`, if there is one.
+    async fn run(
+        mut self,
+        target: Option<&BulkLoad<'_>>,
+        value_bytes_max: usize,
+    ) -> Result<Imported, CommandError> {
+        let validated = until_interrupted(Exit::Interrupted, self.validate(value_bytes_max));
+        let inventory = Box::pin(validated).await.map_err(nothing_written)?;
+        if let Some(target) = target {
+            Box::pin(self.load(target, &inventory)).await?;
+        }
+
+        let Inventory { revision, rows, bytes, ref leases, .. } = inventory;
+        Ok(Imported { revision, rows, bytes: Some(bytes), leases: leases.len() as u64 })
+    }
+
     async fn validate(&mut self, value_bytes_max: usize) -> Result<Inventory, CommandError> {
         let mut inventory = match &self.source {
             EtcdSource::Server(server) => Inventory::with_leases(server.leases()),

@@ -1,9 +1,13 @@
 //! Tests of the bulk load.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api::load::Load;
 use api::query::{QueryError, Read};
 use api::row::{LeaseId, Lifetime, Lineage, Row};
 use api::{ShardSet, Verdict};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 use super::{Action, Harness, PARTITION, elapse, grant, lease, put, set, txn, write_op};
 use crate::data::backup::Selection;
@@ -30,6 +34,10 @@ impl Harness {
             assert_eq!(self.load(step), Verdict::Done);
         }
     }
+}
+
+fn update(revision: u64, rows: Vec<Row>, deleted: &[&'static str]) -> Load {
+    Load::Update { revision, rows, deleted: deleted.iter().map(|key| (*key).into()).collect() }
 }
 
 const FINISH: Load = Load::Finish { rows: 2, leases: 1 };
@@ -101,6 +109,9 @@ fn a_step_that_does_not_fit_changes_nothing() {
         (after_a_valid_row(row("d", 51, 0)), Verdict::Mismatch),
         (after_a_valid_row(row("d", 9, 8)), Verdict::NoSuchLease),
         (Load::Leases(vec![(lease(8), 2_000), (lease(7), 2_000)]), Verdict::Mismatch),
+        (Load::SetLeases(vec![(lease(8), 2_000), (lease(8), 2_000)]), Verdict::Mismatch),
+        (update(60, vec![row("c", 9, 8), row("d", 61, 0)], &["a"]), Verdict::Mismatch),
+        (update(60, vec![row("c", 9, 8)], &["a", "c"]), Verdict::Mismatch),
         (Load::Finish { rows: 3, leases: 1 }, Verdict::Mismatch),
     ] {
         assert_eq!(group.load(step), verdict);
@@ -129,4 +140,65 @@ fn a_watcher_of_the_empty_collection_cannot_miss_the_loaded_rows() {
     assert_eq!(group.load(Load::Begin { revision: 1 }), Verdict::Done);
     assert_eq!(group.load(Load::Finish { rows: 0, leases: 0 }), Verdict::Done);
     assert!(matches!(group.events(before), Err(QueryError::Compacted { .. })));
+}
+
+#[test]
+fn updates_replace_rows_and_leases_and_never_lower_the_revision() {
+    let mut group = Harness::serving(&[0]);
+    group.start_loading();
+    for step in [
+        update(70, vec![row("a", 60, 8), row("c", 70, 9)], &["b", "never-there"]),
+        update(55, Vec::new(), &["c"]),
+        Load::SetLeases(vec![(lease(8), 5_000), (lease(10), 2_000)]),
+        Load::Finish { rows: 1, leases: 2 },
+    ] {
+        assert_eq!(group.load(step), Verdict::Done);
+    }
+    assert_eq!((group.revision(), group.rows_at(None)), (71, Ok(vec![row("a", 60, 8)])));
+    assert_eq!(group.events(70), Ok(Vec::new()));
+    group.assert_reproducible();
+
+    for (ms, keys) in [(4_999, 1), (1, 0)] {
+        group.act(elapse(8, group.renewal(8).unwrap(), ms));
+        assert_eq!(group.keys().len(), keys);
+    }
+    assert_eq!(group.load(update(80, Vec::new(), &[])), Verdict::Mismatch);
+}
+
+#[test]
+fn random_updates_leave_the_rows_of_a_model_and_only_their_leases() {
+    const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+    for seed in 0..8 {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let mut group = Harness::serving(&[0]);
+        let mut model = BTreeMap::new();
+        group.load(Load::Begin { revision: 5 });
+
+        for revision in 6..40 {
+            let mut rows = Vec::new();
+            let mut deleted = Vec::new();
+            for _ in 0..rng.random_range(0..4) {
+                let key = KEYS[rng.random_range(0..KEYS.len())];
+                let value = vec![7; [0, 9, 20_000][rng.random_range(0..3)]].into();
+                match rng.random_range(0..5) {
+                    4 => deleted.push(key),
+                    id => {
+                        rows.push(Row { value, ..row(key, rng.random_range(2..=revision + 1), id) })
+                    }
+                }
+            }
+
+            if group.load(update(revision, rows.clone(), &deleted)) == Verdict::Done {
+                model.retain(|key: &bytes::Bytes, _| !deleted.iter().any(|gone| gone == key));
+                model.extend(rows.into_iter().map(|row| (row.key.clone(), row)));
+            }
+        }
+        group.assert_reproducible();
+
+        let leases = BTreeSet::from_iter(model.values().filter_map(Row::lease)).len() as u64;
+        assert_eq!(group.load(Load::Finish { rows: model.len() as u64, leases }), Verdict::Done);
+        assert_eq!(group.rows_at(None), Ok(model.into_values().collect()));
+        group.assert_reproducible();
+    }
 }

@@ -40,9 +40,7 @@ pub(super) struct Lease {
 impl Inventory {
     /// Starts the inventory of a source that lists its leases.
     pub(super) fn with_leases(ttls: &BTreeMap<LeaseId, Duration>) -> Self {
-        // etcd's shortest TTL depends on its election timeout, and may be below ours.
-        let shortest = Duration::from_millis(*LEASE_TTL_MS.start());
-        let leases = ttls.iter().map(|(id, ttl)| (*id, Lease::new(shortest.max(*ttl))));
+        let leases = ttls.iter().map(|(id, ttl)| (*id, Lease::new(loaded_ttl(*ttl))));
         Self { leases: leases.collect(), ..Self::default() }
     }
 
@@ -53,23 +51,9 @@ impl Inventory {
 
     /// Validates and counts the next row.
     pub(super) fn add(&mut self, row: &Row, value_bytes_max: usize) -> Result<(), CommandError> {
-        let key = || quoted_key(&row.key);
-        if row.key.len() > KEY_BYTES_MAX {
-            let size = row.key.len();
-            return Err(over_limit(
-                format!("the key {} has {size} bytes, and rdb allows {KEY_BYTES_MAX}", key()),
-                "delete that key in etcd, or move its value to a shorter key",
-            ));
-        }
-        if row.value.len() > value_bytes_max {
-            let key = key();
-            let size = row.value.len();
-            return Err(over_limit(
-                format!("the value of {key} has {size} bytes, and rdb allows {value_bytes_max}"),
-                "raise limits.value_bytes_max on every node, or delete that key in etcd",
-            ));
-        }
+        check_size(row, value_bytes_max)?;
 
+        let key = || quoted_key(&row.key);
         if row.key <= self.last_key {
             let message = format!("the key {} is repeated or out of order", key());
             return Err(usage(message, super::dump::HOW));
@@ -139,6 +123,31 @@ impl Lease {
     fn new(ttl: Duration) -> Self {
         Self { ttl, rows: 0, bytes: 0 }
     }
+}
+
+/// Fails if a row's key or value is too long.
+pub(super) fn check_size(row: &Row, value_bytes_max: usize) -> Result<(), CommandError> {
+    let key = || quoted_key(&row.key);
+    if row.key.len() > KEY_BYTES_MAX {
+        let size = row.key.len();
+        return Err(over_limit(
+            format!("the key {} has {size} bytes, and rdb allows {KEY_BYTES_MAX}", key()),
+            "delete that key in etcd, or move its value to a shorter key",
+        ));
+    }
+    if row.value.len() > value_bytes_max {
+        let size = row.value.len();
+        return Err(over_limit(
+            format!("the value of {} has {size} bytes, and rdb allows {value_bytes_max}", key()),
+            "raise limits.value_bytes_max on every node, or delete that key in etcd",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns a lease's TTL in rdb. etcd's shortest depends on its election timeout, and may be lower.
+pub(super) fn loaded_ttl(ttl: Duration) -> Duration {
+    ttl.max(Duration::from_millis(*LEASE_TTL_MS.start()))
 }
 
 /// Fails if a collection cannot have this many leases.

@@ -1,4 +1,4 @@
-//! Reads the keys and leases of a running etcd, at one revision.
+//! Reads the keys, leases and changes of a running etcd.
 //!
 //! A lease that expires deletes its keys, which changes the revision even though all writers have
 //! stopped. Kubernetes' events do that about once a minute. The import therefore renews the
@@ -6,12 +6,14 @@
 //! TTL, and the imported leases start at their full TTL anyway.
 
 mod connection;
+mod pager;
+mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse};
+use api::wire::etcd::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};
 use bytes::Bytes;
 use cli::progress::Progress;
 use client::LeaseId;
@@ -19,21 +21,15 @@ use client::load::Row;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use tonic::Status;
 
 use super::EtcdFlags;
 use super::inventory::check_lease_count;
 use crate::error::{CommandError, usage};
 use crate::exit::Exit;
 use connection::{EtcdConnection, is_too_large};
-
-/// The size that a page should have. Its number of keys follows from the previous page.
-const PAGE_BYTES: usize = 4 << 20;
-
-/// The number of keys in the first page, which fit a response even at 1.5 MiB each.
-const PAGE_KEYS_FIRST: usize = 16;
-
-/// The most keys in a page. etcd builds a page in memory, however large its values turn out to be.
-const PAGE_KEYS_MAX: usize = 1_000;
+pub(super) use pager::Pager;
+pub(super) use watch::Changes;
 
 /// The number of concurrent requests for the TTLs of leases.
 const LOOKUPS_MAX: usize = 32;
@@ -58,9 +54,17 @@ pub(super) struct Server {
 /// One pass over the keys.
 pub(super) struct ServerPages<'s> {
     server: &'s Server,
-    /// The start of the next page, or `None` after the last.
-    start: Option<Bytes>,
-    limit: usize,
+    pager: Pager,
+}
+
+/// The result of reading a page.
+pub(super) enum Page {
+    /// The rows, which may be none, and the header of the response.
+    Rows(Vec<Row>, ResponseHeader),
+    /// The revision is gone.
+    Compacted,
+    /// The previous page was the last.
+    End,
 }
 
 /// The error for a source that was written during the import.
@@ -69,7 +73,7 @@ pub(super) fn changed(how: &str) -> CommandError {
         exit: Exit::Conflict,
         message: format!("the source changed during the import: {how}"),
         hint: "stop everything that writes to etcd, such as every kube-apiserver, and run the \
-               import again"
+               import again, or copy it while it is written, with --follow"
             .to_owned(),
     }
 }
@@ -135,7 +139,61 @@ impl Server {
     }
 
     pub(super) fn pages(&self) -> ServerPages<'_> {
-        ServerPages { server: self, start: Some(ZERO), limit: PAGE_KEYS_FIRST }
+        ServerPages { server: self, pager: Pager::new() }
+    }
+
+    /// Reads the next page as of `revision`, with fewer keys for as long as it is too large.
+    pub(super) async fn page(
+        &self,
+        pager: &mut Pager,
+        revision: i64,
+    ) -> Result<Page, CommandError> {
+        loop {
+            let Some(request) = pager.request(revision) else { return Ok(Page::End) };
+            match self.connection.range(request).await {
+                Ok(response) => {
+                    pager.advance(&response);
+                    let rows = response.kvs.into_iter().map(row).collect();
+                    return Ok(Page::Rows(rows, response.header.unwrap_or_default()));
+                }
+                Err(status) if is_too_large(&status) && pager.shrink() => {}
+                Err(status) if is_compacted(&status) => return Ok(Page::Compacted),
+                Err(status) => return Err(self.connection.failure(&status)),
+            }
+        }
+    }
+
+    /// Returns the changes after the revision in `header`, of that same cluster.
+    pub(super) fn changes(&self, header: &ResponseHeader) -> Changes {
+        Changes::new(Arc::clone(&self.connection), header)
+    }
+
+    /// Counts all keys, and returns the revision at which etcd had that many.
+    pub(super) async fn count(&self) -> Result<(u64, i64), CommandError> {
+        let response = self.count_range(ZERO).await?;
+        Ok((response.count.cast_unsigned(), response.header.unwrap_or_default().revision))
+    }
+
+    /// Returns the current revision, and the id of etcd's cluster.
+    pub(super) async fn header(&self) -> Result<ResponseHeader, CommandError> {
+        Ok(self.count_range(Bytes::new()).await?.header.unwrap_or_default())
+    }
+
+    async fn count_range(&self, range_end: Bytes) -> Result<RangeResponse, CommandError> {
+        let request = RangeRequest { key: ZERO, range_end, count_only: true, ..<_>::default() };
+        self.connection.range(request).await.map_err(|status| self.connection.failure(&status))
+    }
+
+    /// Forgets the leases that have ended since [`Self::start`], and returns one that it has not
+    /// found alive. Neither change need have raised the revision.
+    pub(super) async fn unknown_lease(&mut self) -> Result<Option<LeaseId>, CommandError> {
+        let ids = BTreeSet::from_iter(self.lease_ids().await?);
+        self.leases.retain(|id, _| ids.contains(id));
+        Ok(ids.into_iter().find(|id| !self.leases.contains_key(id)))
+    }
+
+    pub(super) fn stop_renewing(&mut self) {
+        self.renewals.abort_all();
     }
 
     async fn lease_ids(&self) -> Result<Vec<LeaseId>, CommandError> {
@@ -153,10 +211,7 @@ impl Server {
     }
 
     async fn current_revision(&self) -> Result<i64, CommandError> {
-        let request = RangeRequest { key: ZERO, count_only: true, ..RangeRequest::default() };
-        let response = self.connection.range(request).await;
-        let response = response.map_err(|status| self.connection.failure(&status))?;
-        Ok(response.header.unwrap_or_default().revision)
+        Ok(self.header().await?.revision)
     }
 
     fn check_revision(&self, now: i64) -> Result<(), CommandError> {
@@ -169,37 +224,13 @@ impl Server {
 
 impl ServerPages<'_> {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Row>>, CommandError> {
-        let Some(start) = self.start.take() else { return Ok(None) };
-        let RangeResponse { header, kvs, more, .. } = self.fetch(start).await?;
-        self.server.check_revision(header.unwrap_or_default().revision)?;
-        self.start = kvs.last().filter(|_| more).map(|last| [&last.key, &[0][..]].concat().into());
-        let bytes: usize = kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-        let fitting = PAGE_BYTES * kvs.len() / bytes.max(1);
-        self.limit = fitting.min(2 * self.limit).clamp(1, PAGE_KEYS_MAX);
-        Ok(Some(kvs.into_iter().map(row).collect()))
-    }
-
-    /// Reads a page, with fewer keys for as long as the response is too large.
-    async fn fetch(&mut self, key: Bytes) -> Result<RangeResponse, CommandError> {
-        let Server { connection, revision, .. } = self.server;
-        loop {
-            let request = RangeRequest {
-                key: key.clone(),
-                range_end: ZERO,
-                limit: i64::try_from(self.limit).unwrap_or(1),
-                revision: *revision,
-                ..RangeRequest::default()
-            };
-            match connection.range(request).await {
-                Ok(response) => return Ok(response),
-                Err(status) if is_too_large(&status) && self.limit > 1 => {
-                    self.limit = (self.limit / 8).max(1);
-                }
-                Err(status) if status.message().contains("has been compacted") => {
-                    return Err(changed(&format!("its revision {revision} was compacted")));
-                }
-                Err(status) => return Err(connection.failure(&status)),
+        let revision = self.server.revision;
+        match self.server.page(&mut self.pager, revision).await? {
+            Page::Rows(rows, header) => {
+                self.server.check_revision(header.revision).map(|()| Some(rows))
             }
+            Page::Compacted => Err(changed(&format!("its revision {revision} was compacted"))),
+            Page::End => Ok(None),
         }
     }
 
@@ -214,6 +245,10 @@ impl ServerPages<'_> {
             None => Ok(server.revision.cast_unsigned()),
         }
     }
+}
+
+fn is_compacted(status: &Status) -> bool {
+    status.message().contains("has been compacted")
 }
 
 pub(super) fn row(from: KeyValue) -> Row {

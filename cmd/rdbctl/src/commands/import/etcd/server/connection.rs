@@ -10,22 +10,25 @@ use std::{env, iter};
 use api::wire::etcd::auth_client::AuthClient;
 use api::wire::etcd::kv_client::KvClient;
 use api::wire::etcd::lease_client::LeaseClient;
+use api::wire::etcd::watch_client::WatchClient;
+use api::wire::etcd::watch_request::RequestUnion;
 use api::wire::etcd::{
     AuthenticateRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest,
-    RangeRequest, RangeResponse,
+    RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use client::LeaseId;
 use dial::Host;
 use dial::tls::{self, ClientConfig};
-use futures::stream;
+use futures::{StreamExt, stream};
 use hyper_util::rt::TokioIo;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Response, Status, Streaming};
 use tower::service_fn;
 
+use super::ZERO;
 use crate::commands::import::etcd::EtcdFlags;
 use crate::connect::{read_pem, read_text};
 use crate::error::{CommandError, usage};
@@ -83,6 +86,28 @@ impl EtcdConnection {
             async move { kv.range(request).await }
         };
         self.call(request, send).await
+    }
+
+    /// Watches all keys from a revision on. etcd ends the watch if its member loses the leader.
+    pub(super) async fn watch(
+        &self,
+        start_revision: i64,
+    ) -> Result<Streaming<WatchResponse>, Status> {
+        let all = WatchCreateRequest {
+            key: ZERO,
+            range_end: ZERO,
+            start_revision,
+            fragment: true,
+            ..WatchCreateRequest::default()
+        };
+        let send = |mut request: Request<WatchRequest>| async move {
+            request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
+            let request = request.map(|create| stream::iter([create]).chain(stream::pending()));
+            let client = WatchClient::new(self.channel.clone());
+            client.max_decoding_message_size(RESPONSE_BYTES_MAX).watch(request).await
+        };
+        self.call(WatchRequest { request_union: Some(RequestUnion::CreateRequest(all)) }, send)
+            .await
     }
 
     pub(super) async fn lease_ids(&self) -> Result<Vec<LeaseId>, Status> {
