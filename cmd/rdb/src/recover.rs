@@ -10,6 +10,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use api::auth::audit::time_text;
 use api::backup::BackupId;
 use archive::log::Replay;
 use archive::{Encryptor, Location, Recipient, S3Options, Source, SourceOptions};
@@ -144,7 +145,8 @@ pub(crate) fn run(
         save(&salvage, &recipients, &scratch.path.join("backup"), &args.file)?;
     }
     drop((salvage, scratch));
-    let encrypted = if recipients.is_empty() { "" } else { ", encrypted to backup.recipients" };
+    let encrypted =
+        if recipients.is_empty() { ", unencrypted" } else { ", encrypted to backup.recipients" };
     output::progress(format_args!("wrote {file}{encrypted}"));
     if !is_complete {
         return Err(Failure::refused(format!(
@@ -214,9 +216,25 @@ fn find_log(args: &RecoverArgs, s3: S3Options) -> Result<Option<Replay>, Failure
     }
 
     let options = args.source.options(s3)?;
-    let replay = Replay::choose(location.connect(&options.s3)?, &options, None)?;
-    replay.iter().for_each(|replay| output::progress(format_args!("using {replay}")));
-    if replay.is_none() && is_destination { Err(no_log()) } else { Ok(replay) }
+    let Some(replay) = Replay::choose(location.connect(&options.s3)?, &options, None)? else {
+        return if is_destination { Err(no_log()) } else { Ok(None) };
+    };
+
+    // Names do not tell whether the cluster was idle since, or the log has stopped (Y9).
+    let options = SourceOptions { cluster: Some(replay.cluster()), ..options };
+    let backup = Source::resolve(&location, options).ok();
+    if let Some(backup) = backup.filter(|backup| backup.is_after(replay.time_ms)) {
+        let newer = format!("the backup {backup} is newer than the end of the log");
+        if !args.dry_run {
+            return Err(Failure::refused(format!(
+                "{newer}\nhint: restore that file, or pass --at {} for the end of the log",
+                time_text(replay.time_ms)
+            )));
+        }
+        output::warning(format_args!("{newer}; unless the cluster was idle, the log has stopped"));
+    }
+    output::progress(format_args!("using {replay}"));
+    Ok(Some(replay))
 }
 
 fn salvage_survivors(directories: &[PathBuf], scratch: &Path) -> Result<Salvage, Failure> {

@@ -30,9 +30,11 @@ impl BackupSource {
         };
 
         let mut hint = format!(
-            "write a backup file with `rdb recover {} --at {} --only-file`, and name that file",
+            "write a backup file with `rdb recover {} --at {} --only-file --cluster {}` and any \
+             --identity, and name that file",
             source.display(),
             time_text(replay.time_ms),
+            replay.cluster(),
         );
         hint.extend(backup.map(|backup| format!(", or the older backup {backup}")));
         Err(usage(format!("{replay} is newer than any backup file up to then"), &hint))

@@ -40,6 +40,9 @@ use crate::Control;
 /// The time from the start of one round to that of the next, and the pause after a failure.
 const PERIOD: Duration = Duration::from_secs(5);
 
+/// How often the archiver checks that the destination still has the files that it builds on.
+const CHECK_PERIOD: Duration = Duration::from_secs(60);
+
 /// The age from which a recovery point is reported as a problem.
 const BEHIND_AFTER: Duration = Duration::from_secs(60);
 
@@ -63,6 +66,8 @@ enum ArchiveError {
     Purged(GroupId),
     #[error("the clocks were set back")]
     ClockSetBack,
+    #[error("files of the log have vanished from the destination; check what deletes them")]
+    FilesVanished,
 }
 
 /// The time before which all acknowledged writes are archived, as this node has last heard it.
@@ -148,6 +153,14 @@ impl Scheduler {
         }
     }
 
+    async fn find_log(
+        &self,
+        to: &dyn Destination,
+        cluster: &Cluster,
+    ) -> Result<log::Resumed, archive::Error> {
+        log::resume(to, cluster.id, &self.schedule.recipients).await
+    }
+
     async fn take_turn(
         &self,
         control: &Control,
@@ -165,7 +178,7 @@ impl Scheduler {
 
         // The credentials and the others' settings may have changed during the wait.
         let to = self.connect(cluster).await?;
-        let resumed = log::resume(&*to, cluster.id).await?;
+        let resumed = self.find_log(&*to, cluster).await?;
         require_same_encryption(&self.policies(node, cluster, &*to).await?)?;
         self.archiving.send_modify(|archiving| archiving.has_turn = true);
 
@@ -204,6 +217,24 @@ impl Archiver<'_> {
             biased;
             failed = Box::pin(self.run_rounds(&series)) => failed,
             never = Box::pin(self.run_bases(&series)) => match never {},
+            failed = Box::pin(self.run_checks(&series)) => failed,
+        }
+    }
+
+    /// Ends the turn if the recovery point can no longer be restored. The next turn starts from
+    /// what is left, and so stores a new base.
+    async fn run_checks(&self, series: &watch::Sender<Series>) -> Result<Infallible, ArchiveError> {
+        loop {
+            sleep(CHECK_PERIOD).await;
+            let Series { head, base, .. } = series.borrow().clone();
+            let found = self.scheduler.find_log(&*self.to, self.cluster).await?;
+
+            let has_head = found
+                .head
+                .is_some_and(|(last, _)| (last.series, last.to_ms) >= (head.series, head.to_ms));
+            if !has_head || (base.is_some() && found.base.is_none()) {
+                return Err(ArchiveError::FilesVanished);
+            }
         }
     }
 

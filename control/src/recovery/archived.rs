@@ -86,8 +86,13 @@ fn follow(
             replayer.add(&frame)?;
             output.count(&|| format!("replaying segment {} of {count}", number + 1));
         }
-        ends = file.groups;
-        complete_ms = ends.values().all(|end| end.is_confirmed).then_some(to_ms).or(complete_ms);
+        if to_ms <= replay.time_ms && file.groups.values().all(|end| end.is_confirmed) {
+            complete_ms = Some(to_ms);
+        }
+
+        // A group that has ended is missing from the segment, and may have had further entries.
+        ends.values_mut().for_each(|end| end.is_confirmed = false);
+        ends.extend(file.groups);
     }
 
     let mut replicas = replayer.finish()?;

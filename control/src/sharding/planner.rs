@@ -26,11 +26,16 @@ const BACKOFF: Duration = Duration::from_millis(250);
 /// The maximum backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
+/// How long an empty group stays, so that a continuous backup gets its last entries.
+const ARCHIVE_WAIT: Duration = Duration::from_secs(15);
+
 /// What the loop remembers between steps.
 #[derive(Default)]
 pub(super) struct PlannerState {
     backoff: Backoff,
     growth: GrowthTimer,
+    /// When this node first saw that each leaving group was empty.
+    emptied: Mutex<BTreeMap<GroupId, Instant>>,
     /// Whether the log already says why the next group cannot be added.
     has_warned: AtomicBool,
 }
@@ -61,6 +66,11 @@ impl Mover<'_> {
         for (group, placement) in topology.data_groups() {
             let change = match placement.state {
                 GroupState::Leaving if meta.owned_by(group).is_empty() => {
+                    let since = *state.emptied.lock().entry(group).or_insert_with(Instant::now);
+                    let is_archived = self.cluster.unarchived.borrow().is_some();
+                    if is_archived && since.elapsed() < ARCHIVE_WAIT {
+                        continue;
+                    }
                     Reshard::EndGroup { group, watermark: None }
                 }
                 GroupState::Forming if health.has_lost(topology, &placement.voters) => {

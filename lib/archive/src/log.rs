@@ -6,7 +6,7 @@
 //! needs no key.
 //!
 //! The segments of a *series* continue each other. A new series begins, with a new base, if entries
-//! were purged before they were archived, or if the clocks were set back.
+//! were purged before they were archived, if the clocks were set back, or if the keys have changed.
 //!
 //! * `names`: the names of the files.
 //! * `file`: their format, and `writer` stores one.

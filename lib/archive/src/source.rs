@@ -121,6 +121,11 @@ impl Source {
         self.chosen.is_some()
     }
 
+    /// Whether the backup was chosen in a destination, and taken after this time.
+    pub fn is_after(&self, time_ms: u64) -> bool {
+        self.chosen.is_some_and(|(_, taken_ms)| taken_ms > time_ms)
+    }
+
     /// Returns the other clusters that have newer backups in that destination.
     pub fn newer_clusters(&self) -> &[NewerCluster] {
         &self.newer

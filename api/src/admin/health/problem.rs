@@ -150,7 +150,8 @@ fn continuous_backup_problem(backups: &Backups) -> Option<ClusterProblem> {
     };
     Some(ClusterProblem::new(
         format!("the continuous backup {state}{cause}"),
-        "it needs its destination, and a majority in every group; the nodes keep trying",
+        "it needs its destination, a majority in every group, and a finished upgrade; the nodes \
+         keep trying",
     ))
 }
 

@@ -14,7 +14,10 @@ use crate::exit::Failure;
 use crate::node::access::nearest_folder;
 use crate::output;
 use crate::recover::{Stderr, write};
-use crate::scratch::Scratch;
+use crate::scratch::{self, Scratch};
+
+/// A hidden entry in the data directory does not stop a start.
+const SCRATCH_NAME: &str = ".replay";
 
 /// The backup file that a restore loads.
 pub(crate) struct Selected {
@@ -45,6 +48,8 @@ pub(crate) fn choose(source: &Path, args: &SourceArgs, s3: S3Options) -> Result<
 impl Selected {
     /// Replays the log if that was chosen, which takes space on the volume of `data`.
     pub(crate) fn new(choice: Choice, data: &Path) -> Result<Self, Failure> {
+        // A run that was killed may have begun before the data directory existed.
+        data.ancestors().for_each(|folder| scratch::remove_abandoned(&folder.join(SCRATCH_NAME)));
         match choice {
             Choice::Backup(source) => Ok(Self { source, _scratch: None }),
             Choice::Log(replay, _) => Self::replay(*replay, data),
@@ -53,13 +58,12 @@ impl Selected {
 
     fn replay(replay: Replay, data: &Path) -> Result<Self, Failure> {
         let time = time_text(replay.time_ms);
-        // A hidden entry in the data directory does not stop a start.
-        let scratch = Scratch::beside(&nearest_folder(data).join(".replay"))?;
+        let scratch = Scratch::beside(&nearest_folder(data).join(SCRATCH_NAME))?;
         let salvage = Salvage::from_log(replay, &scratch.path, &Stderr::default())?;
         if !salvage.is_complete() {
             salvage.losses.iter().for_each(output::warning);
             return Err(Failure::refused(format!(
-                "the log may lack writes as of {time}, because a group had no majority then\n\
+                "the log may lack writes as of {time}, because a group could not be read then\n\
                  hint: choose an earlier instant with --at, or accept the loss: `rdb recover \
                  DESTINATION --at {time} --only-file` writes a file that you can restore"
             )));

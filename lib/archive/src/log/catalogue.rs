@@ -11,17 +11,20 @@ use api::ClusterId;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
-use super::file::Verifier;
+use super::file::{Footer, Verifier, fingerprint};
 use super::names::Ready;
 use super::writer::SEGMENT_STALL_MAX;
 use super::{Base, GroupEnds, Segment};
 use crate::destination::{Download, join_key, step, step_within};
 use crate::retention::{DAY_MS, delete};
 use crate::store::compute;
-use crate::{Destination, Draft, Error, ErrorKind, FileInfo, STALL_TIMEOUT};
+use crate::{Destination, Draft, Error, ErrorKind, FileInfo, Recipient, STALL_TIMEOUT};
 
 /// Several requests at once hide the latency of an object store.
 pub(super) const CONCURRENT_REQUESTS: usize = 16;
+
+/// The name of the log's folder within that of its cluster.
+pub(super) const FOLDER: &str = "log";
 
 /// A time in which every instant can be restored, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -37,6 +40,8 @@ pub struct Period {
 pub struct Catalogue {
     /// The cluster.
     pub cluster: ClusterId,
+    /// The key of the log's folder.
+    folder: String,
     /// With their sizes.
     pub(super) segments: BTreeMap<Segment, u64>,
     /// With their sizes.
@@ -52,7 +57,7 @@ pub struct Catalogue {
 pub struct Resumed {
     /// The highest series, or 0 if there is none.
     pub series: u32,
-    /// The last segment of that series, unless none is intact.
+    /// The last segment of that series, unless none is intact, or it is encrypted to other keys.
     pub head: Option<(Segment, GroupEnds)>,
     /// When the base that leads to that segment became ready, and its size.
     pub base: Option<(u64, u64)>,
@@ -62,26 +67,41 @@ pub struct Resumed {
 
 /// Returns the key of a file or folder of a cluster's log.
 pub(super) fn key(cluster: ClusterId, name: &str) -> String {
-    join_key(&format!("{cluster}/log"), name)
+    join_key(&format!("{cluster}/{FOLDER}"), name)
 }
 
 impl Catalogue {
     /// Lists all files of a cluster's log.
     pub async fn list(from: &dyn Destination, cluster: ClusterId) -> Result<Self, Error> {
-        let mut catalogue = Self::list_bases(from, cluster, STALL_TIMEOUT).await?;
+        Self::list_in(from, cluster, key(cluster, "")).await
+    }
+
+    /// Lists all files of a log that is in `folder`.
+    pub(super) async fn list_in(
+        from: &dyn Destination,
+        cluster: ClusterId,
+        folder: String,
+    ) -> Result<Self, Error> {
+        let mut catalogue = Self::list_bases(from, cluster, folder, STALL_TIMEOUT).await?;
         catalogue.add_segments(from, "", STALL_TIMEOUT).await?;
         Ok(catalogue)
+    }
+
+    /// Returns the key of one of the log's files or folders.
+    pub(super) fn key(&self, name: &str) -> String {
+        join_key(&self.folder, name)
     }
 
     async fn list_bases(
         from: &dyn Destination,
         cluster: ClusterId,
+        folder: String,
         stall_max: Duration,
     ) -> Result<Self, Error> {
-        let folder = key(cluster, "");
         let children = step_within(stall_max, "list", from, &folder, from.list(&folder)).await?;
         let mut catalogue = Self {
             cluster,
+            folder,
             segments: BTreeMap::new(),
             bases: BTreeMap::new(),
             markers: BTreeSet::new(),
@@ -99,9 +119,9 @@ impl Catalogue {
         first: &str,
         stall_max: Duration,
     ) -> Result<(), Error> {
-        let cluster = self.cluster;
+        let root = self.folder.clone();
         let list = async |name: String| {
-            let folder = key(cluster, &name);
+            let folder = join_key(&root, &name);
             let children =
                 step_within(stall_max, "list", from, &folder, from.list(&folder)).await?;
             Ok::<_, Error>((name, children.files))
@@ -182,13 +202,13 @@ impl Catalogue {
     /// Deletes the files that no instant from `horizon_ms` on needs.
     pub async fn prune(&self, to: &dyn Destination, horizon_ms: u64) -> Result<(), Error> {
         let expired = self.expired(horizon_ms);
-        let keys: Vec<_> = expired.iter().map(|name| key(self.cluster, name)).collect();
+        let keys: Vec<_> = expired.iter().map(|name| self.key(name)).collect();
         let deletes: Vec<_> = keys.iter().map(|key| delete(to, key)).collect();
         stream::iter(deletes).buffered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
 
         let folders = expired.iter().filter_map(|name| Some(name.split_once('/')?.0));
         for folder in BTreeSet::from_iter(folders) {
-            let folder = key(self.cluster, folder);
+            let folder = self.key(folder);
             let _kept_unless_empty = step("delete", to, &folder, to.delete_folder(&folder)).await;
         }
         Ok(())
@@ -197,8 +217,12 @@ impl Catalogue {
 
 /// Finds the end of a cluster's log. It lists only the segments since the last base, because a log
 /// without retention grows forever.
-pub async fn resume(from: &dyn Destination, cluster: ClusterId) -> Result<Resumed, Error> {
-    let mut log = Catalogue::list_bases(from, cluster, SEGMENT_STALL_MAX).await?;
+pub async fn resume(
+    from: &dyn Destination,
+    cluster: ClusterId,
+    recipients: &[Recipient],
+) -> Result<Resumed, Error> {
+    let mut log = Catalogue::list_bases(from, cluster, key(cluster, ""), SEGMENT_STALL_MAX).await?;
     let start = log.markers.last().map(|ready| ready.base);
     let start =
         start.map(|Base { series, from_ms, .. }| Segment { series, from_ms, to_ms: from_ms });
@@ -212,9 +236,13 @@ pub async fn resume(from: &dyn Destination, cluster: ClusterId) -> Result<Resume
     while head.is_none()
         && let Some(segment) = own.pop()
     {
-        head = read_ends(from, cluster, segment).await?.map(|ends| (segment, ends));
+        head = read_footer(from, cluster, segment).await?.map(|footer| (segment, footer));
         log.segments.retain(|listed, _| head.is_some() || *listed != segment);
     }
+
+    // New keys need a new series, because the old ones may be lost or known to others.
+    let head = head.filter(|(_, footer)| footer.recipients == fingerprint(recipients));
+    let head = head.map(|(segment, footer)| (segment, footer.groups));
 
     // After a missing file, no base leads to the end, and so the node stores a new one.
     let end = head.as_ref().map(|(segment, _)| (series, segment.to_ms));
@@ -230,12 +258,12 @@ pub async fn resume(from: &dyn Destination, cluster: ClusterId) -> Result<Resume
     })
 }
 
-/// Verifies a segment, and returns where its groups end, or `None` if it is damaged or gone.
-async fn read_ends(
+/// Verifies a segment, and returns its footer, or `None` if it is damaged or gone.
+async fn read_footer(
     from: &dyn Destination,
     cluster: ClusterId,
     segment: Segment,
-) -> Result<Option<GroupEnds>, Error> {
+) -> Result<Option<Footer>, Error> {
     let name = segment.name();
     let key = key(cluster, &name);
     let read = async {
@@ -249,7 +277,7 @@ async fn read_ends(
     };
 
     match read.await {
-        Ok((footer, _)) => Ok(Some(footer.groups)),
+        Ok((footer, _)) => Ok(Some(footer)),
         Err(error) if matches!(error.kind(), ErrorKind::Damaged | ErrorKind::NotFound) => {
             tracing::warn!(file = %from.location().join(&key), %error, "cannot use a segment");
             Ok(None)

@@ -4,7 +4,7 @@
 //! length:4 | data`. The footer is plain JSON, so that a node can continue the log without a key.
 //! The hash covers all that precedes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 
 use api::{ClusterId, GroupId};
@@ -13,7 +13,7 @@ use flate2::bufread::GzDecoder;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::{Error, ErrorKind, Identities};
+use crate::{Error, ErrorKind, Identities, Recipient};
 
 /// The format that this release writes.
 pub(super) const FORMAT: u8 = 1;
@@ -53,6 +53,14 @@ pub(super) struct Footer {
     /// The file's own name, so that no other file can stand in for it.
     pub(super) name: String,
     pub(super) groups: GroupEnds,
+    /// The result of [`fingerprint`].
+    pub(super) recipients: Option<String>,
+}
+
+/// Identifies the keys that a file is encrypted to, if any.
+pub(super) fn fingerprint(recipients: &[Recipient]) -> Option<String> {
+    let keys: BTreeSet<_> = recipients.iter().map(ToString::to_string).collect();
+    (!keys.is_empty()).then(|| hex::encode(Sha256::digest(String::from_iter(keys))))
 }
 
 /// A segment or a base whose hash is verified.

@@ -14,13 +14,13 @@ use api::auth::audit::time_text;
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
 
-use super::catalogue::{CONCURRENT_REQUESTS, key};
+use super::catalogue::{CONCURRENT_REQUESTS, FOLDER};
 use super::file::Verifier;
 use super::{Catalogue, LogFile};
-use crate::destination::Download;
+use crate::destination::{Download, step};
 use crate::source::blocking;
 use crate::source::choice::reject_future;
-use crate::{Destination, Draft, Error, ErrorKind, Identities, Source, SourceOptions, clusters};
+use crate::{Destination, Draft, Error, ErrorKind, Identities, Source, SourceOptions};
 
 /// An instant that is to be restored from a log. It displays as the log's location and that time.
 #[derive(Clone, Debug)]
@@ -57,8 +57,8 @@ impl Replay {
         let Some((catalogue, (series, head_ms))) = found else { return Ok(None) };
 
         let time_ms = options.at_ms.map_or(head_ms, |at_ms| at_ms.min(head_ms));
-        let start_ms = catalogue.markers.iter().map(|ready| ready.time_ms).min();
-        let start_ms = start_ms.or(catalogue.segments.keys().map(|it| it.from_ms).min());
+        let starts = catalogue.segments.keys().map(|segment| segment.from_ms);
+        let start_ms = starts.chain(catalogue.markers.iter().map(|ready| ready.time_ms)).min();
         // A time without a fraction means the end of its second, but was copied from the backup.
         let is_named = |taken_ms: u64| options.at_ms == Some(taken_ms / 1_000 * 1_000 + 999);
         if backup_ms.is_some_and(|taken_ms| {
@@ -67,7 +67,7 @@ impl Replay {
             return Ok(None);
         }
 
-        reject_future(&from.location().join(&key(catalogue.cluster, "")), head_ms, options)?;
+        reject_future(&from.location().join(&catalogue.key("")), head_ms, options)?;
         let series = (time_ms == head_ms).then_some(series);
         let identities = options.identities.clone();
         let replay = Self { time_ms, from, catalogue, series, backup_ms, identities };
@@ -103,7 +103,7 @@ impl Replay {
     pub fn discard(&mut self, name: &str) -> String {
         self.catalogue.segments.retain(|segment, _| segment.name() != name);
         self.catalogue.bases.retain(|base, _| base.name() != name);
-        self.from.location().join(&key(self.cluster(), name)).to_string()
+        self.from.location().join(&self.catalogue.key(name)).to_string()
     }
 
     /// Returns these files in order. A thread downloads the next ones to the folder `scratch`.
@@ -132,7 +132,7 @@ impl Replay {
     }
 
     async fn download(&self, name: String, scratch: &Path) -> Result<LogFile, Error> {
-        let key = key(self.cluster(), &name);
+        let key = self.catalogue.key(&name);
         let mut download = Download::new(&*self.from, &key);
         let draft = Draft::create(scratch)?;
         let mut verifier = Verifier::default();
@@ -164,7 +164,7 @@ impl Replay {
 
 impl fmt::Display for Replay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let log = self.from.location().join(&key(self.cluster(), ""));
+        let log = self.from.location().join(&self.catalogue.key(""));
         write!(f, "{log} as of {}", time_text(self.time_ms))
     }
 }
@@ -176,11 +176,15 @@ async fn find_log(
     of_backup: Option<ClusterId>,
 ) -> Result<Option<(Catalogue, (u32, u64))>, Error> {
     let mut logs = Vec::new();
-    for cluster in clusters(from).await? {
-        if wanted.is_none_or(|wanted| wanted == cluster) {
-            let catalogue = Catalogue::list(from, cluster).await?;
-            logs.extend(catalogue.head().map(|head| (catalogue, head)));
-        }
+    for name in step("list", from, "", from.list("")).await?.folders {
+        let catalogue = match name.parse() {
+            Ok(cluster) if wanted.is_none_or(|wanted| wanted == cluster) => {
+                Some(Catalogue::list(from, cluster).await?)
+            }
+            _ if name == FOLDER => list_own_log(from, of_backup.or(wanted)).await?,
+            _ => None,
+        };
+        logs.extend(catalogue.and_then(|log| log.head().map(|head| (log, head))));
     }
 
     let mut ids: Vec<_> = logs.iter().map(|(log, _)| log.cluster).chain(of_backup).collect();
@@ -192,4 +196,22 @@ async fn find_log(
         return Err(Error::new(ErrorKind::Ambiguous, message));
     }
     Ok(logs.pop())
+}
+
+/// Lists the log if `from` is the folder of one cluster, or a renamed copy of it.
+async fn list_own_log(
+    from: &dyn Destination,
+    cluster: Option<ClusterId>,
+) -> Result<Option<Catalogue>, Error> {
+    let location = from.location().to_string();
+    let named = location.trim_end_matches('/').rsplit('/').next().and_then(|it| it.parse().ok());
+    let cluster = named.or(cluster);
+
+    let log =
+        Catalogue::list_in(from, cluster.unwrap_or(ClusterId([0; 16])), FOLDER.into()).await?;
+    if cluster.is_none() && log.head().is_some() {
+        let message = format!("{location} has the log of a cluster whose id is not in its name");
+        return Err(Error::new(ErrorKind::Ambiguous, message));
+    }
+    Ok(cluster.map(|_| log))
 }

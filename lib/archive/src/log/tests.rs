@@ -13,7 +13,7 @@ use super::file::Verifier;
 use super::*;
 use crate::source::blocking;
 use crate::testing::{Fault, KeyPair, Memory};
-use crate::{Error, ErrorKind, Identities, Recipient, SourceOptions};
+use crate::{Error, ErrorKind, Identities, Location, Recipient, Source, SourceOptions};
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 const FIRST: Segment = Segment { series: 1, from_ms: 10, to_ms: 10 };
@@ -207,7 +207,8 @@ fn retention_keeps_every_instant_from_its_horizon_on() {
 fn a_node_resumes_at_the_last_intact_segment_and_notices_a_missing_one() {
     let files = sample();
     let resumed = || {
-        let Resumed { series, head, base, .. } = blocking::run(resume(&files, CLUSTER)).unwrap();
+        let Resumed { series, head, base, .. } =
+            blocking::run(resume(&files, CLUSTER, &[])).unwrap();
         (series, head.map(|(_, ends)| ends[&GroupId(1)].next), base.map(|(ready_ms, _)| ready_ms))
     };
     assert_eq!(resumed(), (2, Some(120), Some(110)));
@@ -218,4 +219,37 @@ fn a_node_resumes_at_the_last_intact_segment_and_notices_a_missing_one() {
 
     delete(&files, &Segment { series: 2, from_ms: 100, to_ms: 110 }.name());
     assert_eq!(resumed(), (2, Some(120), None));
+}
+
+#[test]
+fn a_node_with_other_recipients_does_not_continue_the_series() {
+    let [old, new] = [(); 2].map(|()| KeyPair::generate().recipient);
+    let files = Memory::default();
+    store(&files, FIRST, 1, &[old.clone(), new.clone()]).unwrap();
+    let continues =
+        |keys: &[Recipient]| blocking::run(resume(&files, CLUSTER, keys)).unwrap().head.is_some();
+
+    assert!(continues(&[new.clone(), old]));
+    assert!(!continues(&[new]) && !continues(&[]));
+}
+
+#[test]
+fn the_segments_of_a_lost_base_are_not_passed_over_for_an_older_backup() {
+    let files = sample();
+    delete(
+        &files,
+        &names::Ready { base: Base { series: 1, from_ms: 10, id: 0 }, time_ms: 10 }.name(),
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("old.backup");
+    std::fs::write(&file, "").unwrap();
+    let mut backup = Source::resolve(&Location::Path(file), SourceOptions::default()).unwrap();
+    backup.chosen = Some((Some(CLUSTER), 2));
+
+    let choose = |at_ms| {
+        let options = SourceOptions { at_ms: Some(at_ms), ..SourceOptions::default() };
+        Replay::choose(Arc::new(files.clone()), &options, Some(&backup))
+    };
+    assert!(choose(5).unwrap().is_none());
+    assert_eq!(choose(25).unwrap_err().kind(), ErrorKind::Gap);
 }

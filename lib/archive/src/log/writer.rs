@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
 use super::catalogue::key;
-use super::file::{FORMAT, Footer};
+use super::file::{FORMAT, Footer, fingerprint};
 use super::names::Ready;
 use super::{Base, Frame, GroupEnds, Segment};
 use crate::destination::{Download, step_within};
@@ -31,6 +31,7 @@ pub struct LogWriter {
     to: Arc<dyn Destination>,
     cluster: ClusterId,
     name: String,
+    recipients: Option<String>,
     stall_max: Duration,
     upload: Box<dyn Upload>,
     batch: Vec<u8>,
@@ -77,7 +78,8 @@ impl LogWriter {
         let key = key(cluster, &name);
         let encoder = Encoder::new(recipients)?;
         let upload = step_within(stall_max, "write", &*to, &key, to.create(&key)).await?;
-        Ok(Self { to, cluster, name, stall_max, upload, batch: Vec::new(), encoder })
+        let recipients = fingerprint(recipients);
+        Ok(Self { to, cluster, name, recipients, stall_max, upload, batch: Vec::new(), encoder })
     }
 
     /// Appends frames. It takes the writer, because a failed or cancelled call loses bytes.
@@ -100,11 +102,11 @@ impl LogWriter {
 
     /// Completes the file, reads it back, and returns its size.
     pub async fn finish(self, groups: GroupEnds) -> Result<u64, Error> {
-        let Self { to, cluster, name, stall_max, mut upload, batch, encoder } = self;
+        let Self { to, cluster, name, recipients, stall_max, mut upload, batch, encoder } = self;
         let to = &*to;
         let key = key(cluster, &name);
         let release = env!("CARGO_PKG_VERSION").to_owned();
-        let footer = Footer { format: FORMAT, release, cluster, name, groups };
+        let footer = Footer { format: FORMAT, release, cluster, name, groups, recipients };
 
         let (bytes, sha256) = compute(to, move || encoder.finish(&batch, &footer)).await?;
         step_within(stall_max, "write", to, &key, upload.write(bytes)).await?;

@@ -129,6 +129,18 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
     wait_archived(&cluster).await;
     assert_eq!(files(to.path(), "segment"), segments);
 
+    // The folder of one cluster has its log too, and a run cleans up after one that was killed.
+    cluster.shell(&format!("rdb recover {source}/* --dry-run")).ok();
+    cluster.shell(&format!("cp -r {source}/* copy && mkdir .replay.work-1")).ok();
+    cluster.shell("rdb recover copy --dry-run").fails(2, "--cluster");
+    let verified = cluster.shell("rdbctl backup verify copy").err;
+    assert!(verified.contains("a restore replays the continuous backup"), "{verified}");
+
+    // A log that has stopped does not stand in for a newer backup.
+    cluster.shell(&format!("rdbctl backup {source}")).ok();
+    cluster.shell(&format!("rdb recover {source} --only-file --file - >stale")).fails(22, "newer");
+    cluster.shell(&format!("rm {source}/*.backup")).ok();
+
     let restore = format!("rdb restore {source} --config cluster/node-0.toml --node-data-dir new");
     let victim = &segments[segments.len() - 2];
     let whole = fs::read(victim).unwrap();
@@ -139,7 +151,7 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
     let nearest = failed.err.split("the nearest instant is ").nth(1).unwrap()[..24].to_owned();
     failed.fails(22, "--at");
     cluster.shell(&format!("rdb recover {source} --at {nearest} --dry-run")).ok();
-    assert!(!cluster.root().join("new").exists());
+    assert!(["new", ".replay.work-1"].iter().all(|name| !cluster.root().join(name).exists()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

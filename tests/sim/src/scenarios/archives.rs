@@ -6,9 +6,12 @@ use std::future::pending;
 use std::time::Duration;
 
 use api::GroupId;
+use api::cluster::AdminOp;
 use api::schedule::ContinuousBackup;
+use archive::Destination;
 use archive::testing::{Fault, Memory};
 use control::Schedule;
+use futures::FutureExt;
 use rand::RngExt;
 
 use self::writer::{Writer, periods, replay};
@@ -18,7 +21,7 @@ use crate::scene::group::GROUP;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Continuous backups under faults.
-pub const ALL: [Scenario; 6] = [
+pub const ALL: [Scenario; 8] = [
     Scenario::new("archive_faults", NODES, archive_faults)
         .with_groups(2)
         .about("Any instant is restored exactly after crashes, moves and a failing destination"),
@@ -35,6 +38,11 @@ pub const ALL: [Scenario; 6] = [
         .about("A dead destination stops no write, and leaves a gap that retention respects"),
     Scenario::new("archive_hangs_and_clocks", NODES, archive_hangs_and_clocks)
         .about("An archiver that hangs at any step yields, and clocks that go back lose nothing"),
+    Scenario::new("archive_files_vanish", NODES, archive_files_vanish)
+        .about("A log whose base or whose every file is deleted can soon be restored again"),
+    Scenario::new("archive_group_ends", NODES, archive_group_ends)
+        .with_groups(2)
+        .about("The instants before a group's removal have its last writes"),
 ];
 
 const NODES: usize = 3;
@@ -201,6 +209,38 @@ fn archive_hangs_and_clocks(scene: &mut Scene<'_, '_>) -> Checked {
         writer.write(scene, 1)?;
         scene.pass(3 * ROUND)?;
     }
+    writer.check_latest(scene, &files)
+}
+
+fn archive_files_vanish(scene: &mut Scene<'_, '_>) -> Checked {
+    let files = Memory::default();
+    let mut writer = Writer::default();
+    start(scene, &[0], &files, 1_000);
+
+    for suffix in [".base", ""] {
+        writer.write(scene, 0)?;
+        wait_archived(scene, 0)?;
+        for key in files.keys().iter().filter(|key| key.ends_with(suffix)) {
+            files.delete(key).now_or_never().ok_or("a deletion hangs")?.or(Err("it fails"))?;
+        }
+        scene.pass(Duration::from_secs(70))?;
+        writer.check_latest(scene, &files)?;
+    }
+    Ok(())
+}
+
+fn archive_group_ends(scene: &mut Scene<'_, '_>) -> Checked {
+    let files = Memory::default();
+    let mut writer = Writer::default();
+    start(scene, &[0, 1, 2], &files, 1_000);
+    writer.write(scene, 0)?;
+    wait_archived(scene, 0)?;
+
+    writer.write_for(scene, 0, Duration::from_secs(1))?;
+    let before_ms = now_ms(scene);
+    scene.execute(AdminOp::RemoveGroup { gid: 2, last: None })?;
+    wait_archived(scene, 0)?;
+    writer.check(&files, Some(before_ms), 0)?;
     writer.check_latest(scene, &files)
 }
 
