@@ -29,7 +29,7 @@ pub use crate::row::Row;
 pub use admin::Admin;
 pub use auth::Auth;
 pub use collections::{
-    Collections, Configured, Created, Description, EtcdSnapshot, LogPosition, Revised,
+    Collections, Configured, Created, Description, EtcdSnapshot, Loaded, LogPosition, Revised,
 };
 pub use elections::{Candidate, Elections, Leader, Leaders, Ticket};
 pub use error::RequestError;

@@ -101,17 +101,29 @@ impl Client {
     /// be [`ITEMS_MAX`] different keys.
     ///
     /// This creates the unknown leases of the rows, and deletes each lease that loses its last row.
+    ///
+    /// Returns the load's id. Pass it as `load` in all later calls, so that they fail if someone
+    /// drops the collection and begins another load.
     pub async fn update_load(
         &self,
         collection: &str,
+        load: Option<u32>,
         revision: u64,
         rows: &[Row],
         deleted: &[Bytes],
-    ) -> Result<(), Error> {
+    ) -> Result<u32, Error> {
+        #[derive(serde::Deserialize)]
+        struct Updated {
+            load: u32,
+        }
+
         let rows: Value = rows.iter().map(Row::json).collect();
         let deleted: Value = deleted.iter().map(|key| STANDARD.encode(key)).collect();
-        let update = json!({"revision": revision, "rows": rows, "deleted": deleted});
-        self.load_step(collection, json!({"update": update})).await
+        let update = json!({"load": load, "revision": revision, "rows": rows, "deleted": deleted});
+        let path = ["collections", collection, "load"];
+        let request = RestRequest::new("load", Method::POST, &path).ordered(collection);
+        let request = RestRequest { body: json!({"update": update}), ..request };
+        self.manage::<Updated>(request).await.map(|updated| updated.load)
     }
 
     /// Adds up to [`ITEMS_MAX`] rows, whose leases must have been added before.

@@ -19,7 +19,7 @@ use api::query::{Lease, LockFilter, LockPage};
 use api::row::LeaseId;
 use api::service::{
     Ack, Call, Candidate, Check, Configured, Count, Counted, Created, Description, EtcdSnapshot,
-    Found, Get, Grant, Granted, Holder, Holders, Leader, Leaders, LocalStore, LockName,
+    Found, Get, Grant, Granted, Holder, Holders, Leader, Leaders, Loaded, LocalStore, LockName,
     LockRequest, LockState, Page, PeerReport, Reporter, RequestError, Revised, Scan, Service,
     Ticket, Topic, Transacted, Transaction, WatchRequest, WatchStream, Write, Written,
 };
@@ -73,7 +73,7 @@ backend! {
         fn quota(call: Call, name: String) -> Served<Option<u64>>;
         fn set_quota(call: Call, name: String, bytes: Option<u64>) -> Served<Ack>;
         fn compact(call: Call, name: String, revision: u64) -> Served<Revised>;
-        fn load(call: Call, name: String, step: Load) -> Served<Ack>;
+        fn load(call: Call, name: String, step: Load) -> Served<Loaded>;
         fn etcd_snapshot(call: Call, name: String) -> Served<EtcdSnapshot>;
         fn watch(call: Call, request: WatchRequest) -> Served<WatchStream>;
         fn grant_lease(call: Call, collection: String, grant: Grant) -> Served<Granted>;

@@ -146,11 +146,12 @@ fn actions() -> [(Action, &'static str); 26] {
         (Action::Load(Load::Finish { rows: 1, leases: 2 }), "07 01 06 04 #1 #2"),
         (
             Action::Load(Load::Update {
+                collection: None,
                 revision: 4,
                 rows: vec![loaded],
                 deleted: vec!["d".into()],
             }),
-            "07 01 06 05 #4 00000001 000000016b 00000000 #3 00 01 #2 #1 00 00000001 0000000164",
+            "07 01 06 05 00 #4 00000001 000000016b 00000000 #3 00 01 #2 #1 00 00000001 0000000164",
         ),
         (
             Action::Load(Load::SetLeases(vec![(lease(), 2_000)])),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::limits::{KEY_BYTES_MAX, LEASE_TTL_MS, LOAD_ITEMS_MAX, TXN_BYTES_MAX};
 use crate::row::{LeaseId, Row};
-use crate::{encode_enum, version};
+use crate::{CollectionId, encode_enum, version};
 
 /// The highest revision that a load accepts. It leaves room for the writes and restores after it.
 const REVISION_MAX: u64 = 1 << 62;
@@ -49,6 +49,9 @@ pub enum Load {
     /// Applies changes of a source that is still written. It creates the unknown leases of its
     /// rows with the shortest TTL, and deletes each lease that loses its last row.
     Update {
+        /// The collection of the earlier steps, so that a load that was dropped cannot write into
+        /// a new one of the same name.
+        collection: Option<CollectionId>,
         /// The source's revision. The collection continues above it.
         revision: u64,
         /// The rows to add or replace.
@@ -65,7 +68,7 @@ encode_enum!(Load {
     2 => Leases(leases),
     3 => Rows(rows),
     4 => Finish { rows, leases },
-    5 => Update { revision, rows, deleted },
+    5 => Update { collection, revision, rows, deleted },
     6 => SetLeases(leases),
 });
 

@@ -51,7 +51,7 @@ pub trait Collections {
     fn compact(&self, call: Call, name: String, revision: u64) -> impl Response<Revised>;
 
     /// Does one step of a bulk load, which must have passed [`Load::check`].
-    fn load(&self, call: Call, name: String, step: Load) -> impl Response<Ack>;
+    fn load(&self, call: Call, name: String, step: Load) -> impl Response<Loaded>;
 
     /// Starts to encode an ordered collection in etcd's file format, as of one instant during the
     /// call. The timeout does not apply to reading the result, and dropping that stops the work.
@@ -73,6 +73,15 @@ pub struct EtcdSnapshot<E = RequestError> {
 pub struct Revised {
     /// The collection's revision afterwards.
     pub revision: u64,
+    /// Whether the request had run before, so that this is the result of that run.
+    pub replay: bool,
+}
+
+/// The response to a step of a bulk load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Loaded {
+    /// The collection's id, which tells this load from a later one of the same name.
+    pub collection: crate::CollectionId,
     /// Whether the request had run before, so that this is the result of that run.
     pub replay: bool,
 }

@@ -1,5 +1,6 @@
 //! Sends the steps of a bulk load, and removes the load if it cannot be finished.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use api::Applied;
@@ -31,11 +32,13 @@ pub(crate) struct BulkLoad<'t> {
     name: &'t str,
     /// What messages call the load, such as `import`.
     noun: &'static str,
+    /// The cluster's id for the load, after the first update.
+    id: OnceLock<u32>,
 }
 
 impl<'t> BulkLoad<'t> {
     pub(crate) fn new(client: &'t Client, name: &'t str, noun: &'static str) -> Self {
-        Self { client, name, noun }
+        Self { client, name, noun, id: OnceLock::new() }
     }
 
     /// Fails before the source is read if the collection is evidently unusable.
@@ -83,7 +86,10 @@ impl<'t> BulkLoad<'t> {
     ) -> Result<(), CommandError> {
         let send = async |rows: &[Row], deleted: &[Bytes]| {
             let step = async |client: &Client| {
-                client.update_load(self.name, revision, rows, deleted).await
+                let known = self.id.get().copied();
+                let id = client.update_load(self.name, known, revision, rows, deleted).await?;
+                self.id.get_or_init(|| id);
+                Ok(())
             };
             self.persist(step).await
         };
@@ -176,6 +182,10 @@ impl<'t> BulkLoad<'t> {
 
     /// Drops the collection, unless the failure shows that it no longer holds this load.
     pub(crate) async fn abandon(&self, failure: CommandError) -> CommandError {
+        if self.is_replaced().await {
+            return with_state(failure, "another client has dropped the collection");
+        }
+
         // Only a load answers a read with `loading`. A cluster that cannot answer keeps the load.
         let read = self.client.kv(self.name).get("-").await;
         let is_loading = read.as_ref().is_err_and(|error| error.code() == Some("loading"));
@@ -187,6 +197,12 @@ impl<'t> BulkLoad<'t> {
             Err(_) => format!("the unfinished {} may remain; {}", self.noun, self.how_to_drop()),
         };
         with_state(failure, &state)
+    }
+
+    async fn is_replaced(&self) -> bool {
+        let Some(id) = self.id.get() else { return false };
+        let probe = self.client.update_load(self.name, Some(*id), 0, &[], &[]).await;
+        probe.is_err_and(|error| error.code() == Some("change_refused"))
     }
 
     /// Converts the error of a request for the collection.

@@ -6,7 +6,7 @@ use api::load::Load;
 use api::meta::CreateCollection;
 use api::query::{Read, Stats};
 use api::service::{
-    Ack, Call, Collections, Configured, Consistency, Created, Description, EtcdSnapshot,
+    Ack, Call, Collections, Configured, Consistency, Created, Description, EtcdSnapshot, Loaded,
     LogPosition, RequestError, Response, Revised,
 };
 use api::{Verdict, version};
@@ -194,17 +194,17 @@ impl Collections for Control {
         self.export_to_etcd(call, name)
     }
 
-    async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {
+    async fn load(&self, call: Call, name: String, step: Load) -> Result<Loaded, RequestError> {
         let cluster = &self.node.cluster()?;
         self.router.require_version(cluster, step.cluster_version(), call.timeout).await?;
 
-        let (executed, _) = self.router.submit(call, &name, Action::Load(step)).await?;
+        let (executed, target) = self.router.submit(call, &name, Action::Load(step)).await?;
         Err(match executed.outcome.verdict {
-            Verdict::Done => return Ok(Ack { replay: executed.replay }),
+            Verdict::Done => return Ok(Loaded { collection: target.id, replay: executed.replay }),
             Verdict::Conflict => RequestError::NotEmpty,
             Verdict::TooLarge => RequestError::TooManyLeases,
             Verdict::Mismatch => RequestError::ChangeRefused(
-                "this step does not fit the load: no load is in progress, a key or lease is \
+                "this step does not fit the load: it has ended or was dropped, a key or lease is \
                  repeated, a row is newer than the source's revision, or the totals differ"
                     .to_owned(),
             ),

@@ -6,7 +6,8 @@ use api::auth::audit::{Act, ActOutcome};
 use api::collection::{History, Layout, Settings};
 use api::load::{Load, version_floor};
 use api::service::{
-    Ack, Call, Configured, Consistency, Created, Description, LocalStore, RequestError, Revised,
+    Ack, Call, Configured, Consistency, Created, Description, Loaded, LocalStore, RequestError,
+    Revised,
 };
 
 use super::Guard;
@@ -250,7 +251,7 @@ impl Guard {
         call: Call,
         name: String,
         step: Load,
-    ) -> Result<Ack, HttpError> {
+    ) -> Result<Loaded, HttpError> {
         let _timer = self.trace.call("load", &name, Keys::Unknown);
         let call = self.administer(call, &name)?;
         let checked = step.check(self.state.options.etcd_bytes_max());

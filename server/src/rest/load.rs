@@ -1,8 +1,10 @@
 //! Serves `/v1/collections/C/load`: the steps of a bulk load, one per request.
 
+use api::CollectionId;
 use api::load::Load;
 use api::row::{LeaseId, Lineage, Row};
-use serde::Deserialize;
+use api::service::{Ack, Loaded};
+use serde::{Deserialize, Serialize};
 
 use super::collections::done;
 use super::fields::Encoding;
@@ -30,6 +32,8 @@ pub(crate) enum LoadStep {
     /// Applies up to 1,000 changes of a source that is still written. It creates the unknown leases
     /// of its rows, and deletes each lease that loses its last row.
     Update {
+        /// The `load` from the response to the first update. The step fails if that was dropped.
+        load: Option<u32>,
         /// The source's revision. The collection continues above it.
         revision: u64,
         /// The rows to add or replace.
@@ -80,6 +84,14 @@ pub(crate) struct LoadedRow {
     lease: Option<String>,
 }
 
+/// The response to an update of a bulk load.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct UpdatedLoad {
+    /// Identifies the load in later updates.
+    load: u32,
+}
+
 /// Handles `POST /v1/collections/C/load`.
 pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     request.query(&[])?;
@@ -87,7 +99,16 @@ pub(crate) async fn run(mut request: Request<'_>) -> Result<Reply, HttpError> {
     let body = request.body(Kind::Load).await?;
     let step: LoadStep = json::row(&body, r#"{"begin": {"revision": 7}}"#)?;
     let step = step.convert()?;
-    request.run(|guard, call| async move { guard.load(call, name, step).await.map(done) }).await
+
+    let is_update = matches!(step, Load::Update { .. });
+    let respond = move |Loaded { collection, replay }| {
+        if is_update {
+            Reply::json(&UpdatedLoad { load: collection.0 }).replay(replay)
+        } else {
+            done(Ack { replay })
+        }
+    };
+    request.run(|guard, call| async move { guard.load(call, name, step).await.map(respond) }).await
 }
 
 impl LoadStep {
@@ -97,11 +118,16 @@ impl LoadStep {
             Self::Leases(leases) => Load::Leases(convert_leases(&leases)?),
             Self::SetLeases(leases) => Load::SetLeases(convert_leases(&leases)?),
             Self::Rows(rows) => Load::Rows(convert_rows(rows)?),
-            Self::Update { revision, rows, deleted } => {
+            Self::Update { load, revision, rows, deleted } => {
                 let deleted =
                     deleted.into_iter().map(|key| Encoding::Base64.decode(key, "deleted"));
                 let deleted = deleted.collect::<Result<_, _>>()?;
-                Load::Update { revision, rows: convert_rows(rows)?, deleted }
+                Load::Update {
+                    collection: load.map(CollectionId),
+                    revision,
+                    rows: convert_rows(rows)?,
+                    deleted,
+                }
             }
             Self::Finish { rows, leases } => Load::Finish { rows, leases },
         })

@@ -66,6 +66,7 @@ fn requests(schemas: &mut SchemaGenerator) {
 
 /// Adds the response bodies that are not also requests.
 fn responses(schemas: &mut SchemaGenerator) {
+    schemas.subschema_for::<rest::load::UpdatedLoad>();
     schemas.subschema_for::<ProblemBody<'_>>();
     schemas.subschema_for::<command::reply::CommandResponse<'_>>();
     schemas.subschema_for::<rest::list::Rows<'_>>();

@@ -32,7 +32,12 @@ impl Mutation<'_, '_> {
             (_, false) => mismatch(),
             (Load::Leases(leases), true) => self.load_leases(leases, false)?,
             (Load::SetLeases(leases), true) => self.load_leases(leases, true)?,
-            (Load::Update { revision, rows, deleted }, true) => {
+            (Load::Update { collection: Some(id), .. }, true)
+                if *id != self.partition.collection =>
+            {
+                mismatch()
+            }
+            (Load::Update { revision, rows, deleted, .. }, true) => {
                 self.load_changes(metadata, *revision, rows, deleted)?
             }
             (Load::Rows(rows), true) => self.load_rows(rows)?,

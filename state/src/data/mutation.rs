@@ -38,7 +38,7 @@ use crate::rows::table::{RowKey, RowTable};
 pub(crate) struct Mutation<'a, 't> {
     rows: &'a mut RowTable,
     txn: &'a mut RwTxn<'t>,
-    partition: Partition,
+    pub(super) partition: Partition,
     /// The shard time of the log entry.
     pub(super) now_ms: u64,
     author: Option<&'a Author>,

@@ -32,11 +32,11 @@ pub(crate) struct Follower {
 
 impl Follower {
     pub(crate) fn start(cluster: &Cluster, url: &str) -> Self {
-        let output = cluster.root().join("follow.out");
+        let output = cluster.root().join(format!("follow-{}.out", rand::random::<u32>()));
         let file = File::create(&output).unwrap();
         let mut command = shell::program(cluster.root(), "rdbctl");
-        command.args(["import", "--from-etcd", url, "--follow", "--timeout", "10s", "--cacert"]);
-        command.arg(&cluster.ca).args(["-e", cluster.node(0).client.base()]);
+        command.args(["import", "--from-etcd", url, "--follow", "-q", "--timeout", "10s"]);
+        command.arg("--cacert").arg(&cluster.ca).args(["-e", cluster.node(0).client.base()]);
         command.stdin(Stdio::piped()).stdout(file.try_clone().unwrap()).stderr(file);
         Self { process: command.spawn().unwrap(), output }
     }
@@ -129,7 +129,7 @@ async fn a_store_that_is_written_compacted_and_restarted_ends_up_equal() {
     let source = Store::of_etcd(&etcd);
     cluster.node(0).kill();
     churn(&source, &mut rng, 300).await;
-    // The watch is behind, so etcd sends these revisions in fragments.
+    // The watch is behind, so etcd sends these revisions in one large response.
     for n in 0..4 {
         source.put(format!("large/{n}"), vec![n; 1 << 20], 0).await;
     }
@@ -191,10 +191,23 @@ async fn a_load_that_cannot_follow_is_dropped_and_says_why() {
     follower.signal(Signal::SIGCONT);
     follower.ends_with(6, "it has compacted revision").await;
 
+    let wipe = |etcd: &mut Etcd| {
+        etcd.stop();
+        fs::remove_dir_all(etcd.db_file().ancestors().nth(3).unwrap()).unwrap();
+        etcd.resume();
+    };
+    source.put("a", "4", 0).await;
     let follower = caught_up(etcd.url()).await;
-    etcd.stop();
-    fs::remove_dir_all(etcd.db_file().ancestors().nth(3).unwrap()).unwrap();
-    etcd.resume();
+    follower.signal(Signal::SIGSTOP);
+    wipe(&mut etcd);
+    for _ in 0..20 {
+        Store::of_etcd(&etcd).put("a", "another history", 0).await;
+    }
+    follower.signal(Signal::SIGCONT);
+    follower.ends_with(6, "is no longer the one that was copied").await;
+
+    let follower = caught_up(etcd.url()).await;
+    wipe(&mut etcd);
     follower.ends_with(6, "its revision went back").await;
     assert_eq!(cluster.library().collections().await.unwrap(), []);
 }
@@ -214,4 +227,32 @@ async fn a_write_during_the_last_step_is_reported() {
     let late = source.put("late", "1", 0).await;
     cluster.node(0).start_ready(WAIT_MAX).await;
     follower.ends_with(6, &format!("its revisions {late} to {late} are not copied")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forgotten_follower_neither_writes_into_a_new_load_nor_drops_it() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let [rehearsal, production] = [(); 2].map(|()| Etcd::start());
+    let mut forgotten = Follower::start(&cluster, rehearsal.url());
+    forgotten.wait_output("caught up").await;
+    cluster.shell("rdbctl collections drop etcd --yes").ok();
+
+    let source = Store::of_etcd(&production);
+    source.put("config", "production", 0).await;
+    let mut follower = Follower::start(&cluster, production.url());
+    follower.wait_output("caught up").await;
+    Store::of_etcd(&rehearsal).put("config", "test", 0).await;
+    forgotten.ends_with(6, "another client has dropped the collection").await;
+
+    // etcd would need minutes to split this revision into fragments.
+    for batch in 0..400 {
+        let key = |n| format!("{batch:052}/{n}").into();
+        let put = |n| Request::RequestPut(PutRequest { key: key(n), ..<_>::default() });
+        let success = (0..100).map(|n| RequestOp { request: Some(put(n)) }).collect();
+        source.kv().txn(TxnRequest { success, ..<_>::default() }).await.unwrap();
+    }
+    cluster.shell(&format!("{} del 0 --prefix", etcdctl(production.url()))).ok();
+    follower.press_enter();
+    follower.ends_with(0, "imported 1 rows").await;
+    assert_eq!(cluster.shell("rdbctl get etcd config").ok(), "production\n");
 }

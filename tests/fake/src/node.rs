@@ -19,8 +19,8 @@ use api::query::Stats;
 use api::row::Lifetime;
 use api::service::{
     Ack, Bounds, Call, Collections, Configured, Consistency, Count, Counted, Created, Description,
-    EtcdSnapshot, Found, Get, Kv, Monitor, OutsideId, Page, Range, Reporter, RequestError, Revised,
-    Route, Row, Scan, Transacted, Transaction, Write, WriteResult, Written,
+    EtcdSnapshot, Found, Get, Kv, Loaded, Monitor, OutsideId, Page, Range, Reporter, RequestError,
+    Revised, Route, Row, Scan, Transacted, Transaction, Write, WriteResult, Written,
 };
 use api::stall::CutOff;
 use api::status::{Diagnostics, Status};
@@ -451,9 +451,9 @@ impl Collections for Fake {
         Ok(EtcdSnapshot { revision: 1, file_bytes: u64::MAX, blobs })
     }
 
-    async fn load(&self, call: Call, name: String, step: Load) -> Result<Ack, RequestError> {
+    async fn load(&self, call: Call, name: String, step: Load) -> Result<Loaded, RequestError> {
         let after = self.receive(call, Received::Load(name, step)).await?;
-        after.map_or(Ok(Ack { replay: false }), Err)
+        after.map_or(Ok(Loaded { collection: api::CollectionId(1), replay: false }), Err)
     }
 }
 

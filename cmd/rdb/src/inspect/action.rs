@@ -35,7 +35,7 @@ pub(super) fn describe(action: &Action) -> String {
         Action::Compact(revision) => format!(" to revision {revision}"),
         Action::Maintain(step) => maintenance(step),
         Action::Load(Load::Begin { revision }) => format!(": begin at revision {revision}"),
-        Action::Load(Load::Update { revision, rows, deleted }) => {
+        Action::Load(Load::Update { revision, rows, deleted, .. }) => {
             format!(": {} rows and {} deletes at revision {revision}", rows.len(), deleted.len())
         }
         Action::Load(Load::Leases(leases) | Load::SetLeases(leases)) => {

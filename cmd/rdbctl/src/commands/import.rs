@@ -53,9 +53,10 @@ A JSON row with the field ttl_ms expires that long after it is imported.
 CSV needs a header with the columns key and value; collection and encoding are optional.
 If the input matches two formats, the import fails, and you must choose one with --format.
 
-With --from-etcd, stop etcd's writers first: the import fails if the source changes. It validates
-all keys before it writes, renews the source's leases while it runs, and removes the collection
-again if it fails. An etcd snapshot or a member's db file is verified, and loaded likewise.")]
+With --from-etcd and --follow, etcd keeps serving until you switch. Without --follow, stop its
+writers first: the import validates all keys before it writes, and fails if the source changes.
+A failed import removes the collection again. An etcd snapshot or a member's db file is verified,
+and loaded likewise.")]
 pub(super) struct ImportArgs {
     /// Input file, or `-` for stdin. With --from-etcd, the collection instead, by default `etcd`.
     #[arg(default_value = "-")]

@@ -43,7 +43,12 @@ impl Source {
 
         self.rows.remove(&gone);
         self.rows.insert(row.key.clone(), row.clone());
-        Load::Update { revision: self.revision, rows: vec![row], deleted: vec![gone] }
+        Load::Update {
+            collection: None,
+            revision: self.revision,
+            rows: vec![row],
+            deleted: vec![gone],
+        }
     }
 
     fn follow(&mut self, scene: &mut Scene<'_, '_>, n: usize, steps: usize) -> Checked {

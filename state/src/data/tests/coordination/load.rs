@@ -37,7 +37,8 @@ impl Harness {
 }
 
 fn update(revision: u64, rows: Vec<Row>, deleted: &[&'static str]) -> Load {
-    Load::Update { revision, rows, deleted: deleted.iter().map(|key| (*key).into()).collect() }
+    let deleted = deleted.iter().map(|key| (*key).into()).collect();
+    Load::Update { collection: None, revision, rows, deleted }
 }
 
 const FINISH: Load = Load::Finish { rows: 2, leases: 1 };

@@ -30,6 +30,7 @@ use super::server::{self, Changes, Page, Pager, Server};
 use crate::bulk_load::BulkLoad;
 use crate::error::{CommandError, nothing_written};
 use crate::exit::Exit;
+use crate::output;
 use crate::signals::until_interrupted;
 
 /// The most bytes of events that are applied together, unless one response has more.
@@ -39,7 +40,8 @@ const BATCH_BYTES: usize = 4 << 20;
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 const LAG_LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A watch that is behind, and silent for this long, is opened again.
+/// A watch that is behind, and silent for this long, is opened again. The time then doubles, because
+/// the response may only be large.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// How long a round waits for events if it has nothing else to do. An order waits as long.
@@ -69,6 +71,7 @@ struct Follower<'t> {
     newest: (i64, Instant),
     /// When the watch was last opened, delivered events, or was known to have all of them.
     heard_at: Instant,
+    silence_max: Duration,
     shown_at: Instant,
 }
 
@@ -94,6 +97,7 @@ pub(super) async fn run(
         copied_rows: 0,
         newest: (start.revision, now),
         heard_at: now,
+        silence_max: SILENCE_MAX,
         shown_at: now,
     };
 
@@ -117,6 +121,15 @@ impl From<CommandError> for Failure {
 impl Follower<'_> {
     /// Returns once the collection has all of a quiet etcd, and lacks only its last step.
     async fn follow(&mut self) -> Result<Imported, CommandError> {
+        // A cluster that lacks this step must fail now, not when the clients have been stopped.
+        self.update(&[], &[]).await.map_err(
+            |(Failure::Fatal(error) | Failure::Outage(error))| {
+                let hint =
+                    "--follow needs rdb 0.7.0 on all nodes, and a finished upgrade".to_owned();
+                if error.exit == Exit::Usage { CommandError { hint, ..error } } else { error }
+            },
+        )?;
+
         let mut orders = Orders::from_stdin();
         let mut has_caught_up = false;
         let mut is_down = false;
@@ -130,12 +143,12 @@ impl Follower<'_> {
 
             match result {
                 Ok(Some(imported)) => return Ok(imported),
-                Ok(None) if std::mem::take(&mut is_down) => self.progress.note("etcd is back"),
+                Ok(None) if std::mem::take(&mut is_down) => self.say("etcd is back"),
                 Ok(None) => {}
                 Err(Failure::Fatal(error)) => return Err(error),
                 Err(Failure::Outage(error)) => {
                     if !std::mem::replace(&mut is_down, true) {
-                        self.progress.note(&format!("warning: {}; still trying", error.message));
+                        self.say(&format!("warning: {}; still trying", error.message));
                     }
                     self.changes.close();
                     sleep(RETRY_PAUSE).await;
@@ -145,9 +158,14 @@ impl Follower<'_> {
             if !has_caught_up && self.pager.is_done() && self.changes.position >= self.newest.0 {
                 has_caught_up = true;
                 orders.ignore_typed();
-                self.progress.note(CAUGHT_UP);
+                self.say(CAUGHT_UP);
             }
         }
+    }
+
+    /// Prints a line even with `--quiet`, because a script waits for it.
+    fn say(&mut self, line: &str) {
+        if self.progress.overwrites() { self.progress.note(line) } else { output::note(line) }
     }
 
     /// Applies the events that have arrived, and copies one page. Returns a key that has changed.
@@ -184,7 +202,12 @@ impl Follower<'_> {
         }
         self.newest = (header.revision, Instant::now());
 
-        if !self.changes.is_open() || self.heard_at.elapsed() > SILENCE_MAX {
+        if self.changes.is_open() && self.heard_at.elapsed() > self.silence_max {
+            self.say("warning: etcd's watch is behind and silent; opening it again");
+            self.silence_max *= 2;
+            self.changes.close();
+        }
+        if !self.changes.is_open() {
             self.changes.open().await?;
             self.heard_at = Instant::now();
         }
@@ -240,8 +263,9 @@ impl Follower<'_> {
         result.map(|()| example).map_err(Failure::from)
     }
 
-    async fn update(&self, rows: &[Row], deleted: &[Bytes]) -> Result<(), Failure> {
+    async fn update(&mut self, rows: &[Row], deleted: &[Bytes]) -> Result<(), Failure> {
         rows.iter().try_for_each(|row| check_size(row, self.value_bytes_max))?;
+        self.changes.record(rows);
         let revision = self.changes.position.cast_unsigned();
         self.target.update(revision, rows, deleted).await.map_err(Failure::Fatal)
     }

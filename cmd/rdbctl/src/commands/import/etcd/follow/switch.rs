@@ -32,6 +32,7 @@ impl Follower<'_> {
         &mut self,
         orders: &mut Orders,
     ) -> Result<Option<Imported>, Failure> {
+        self.progress.update("switching");
         let quiet = self.wait_until_quiet().await;
         if !matches!(quiet, Ok(Ok(_))) {
             // A dead holder's lock must end as it would without the import.
@@ -43,7 +44,7 @@ impl Follower<'_> {
             Err(change) => {
                 let message = format!("not switched, because etcd is still in use: {change}");
                 let hint = "stop all of its clients, and then press Enter again".to_owned();
-                self.progress.note(&format!("warning: {message}; {hint}"));
+                self.say(&format!("warning: {message}; {hint}"));
                 orders.reject(CommandError { exit: Exit::Conflict, message, hint });
                 Ok(None)
             }

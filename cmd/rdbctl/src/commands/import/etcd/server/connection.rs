@@ -38,11 +38,14 @@ use crate::exit::Exit;
 /// machine can read command lines.
 const PASSWORD_VARIABLE: &str = "RDBCTL_ETCD_PASSWORD";
 
-/// The largest response that is read. It bounds the memory of the import.
+/// The largest page that is read. It bounds the memory of the import.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
 /// The number of leases that one stream renews, so that it ends within the timeout.
 const RENEWALS_MAX: usize = 1_000;
+
+/// How long a connection may be silent before it is probed. etcd forbids less than 5 s.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 const CONNECTION_HINT: &str = "check the URL and its scheme (https or http); an etcd with TLS \
                                needs --etcd-cacert, and usually --etcd-cert and --etcd-key";
@@ -60,6 +63,11 @@ pub(super) struct EtcdConnection {
 /// Whether a response was rejected for its size, by this client or by the server.
 pub(super) fn is_too_large(status: &Status) -> bool {
     ["length too large", "larger than max"].iter().any(|words| status.message().contains(words))
+}
+
+/// Whether the token has expired, or is a JWT from before a change of the users or roles.
+fn is_token_stale(status: &Status) -> bool {
+    status.code() == Code::Unauthenticated || status.message().contains("auth store is old")
 }
 
 impl EtcdConnection {
@@ -89,6 +97,8 @@ impl EtcdConnection {
     }
 
     /// Watches all keys from a revision on. etcd ends the watch if its member loses the leader.
+    ///
+    /// Responses may have any size, because etcd needs minutes to split one with many small events.
     pub(super) async fn watch(
         &self,
         start_revision: i64,
@@ -97,14 +107,13 @@ impl EtcdConnection {
             key: ZERO,
             range_end: ZERO,
             start_revision,
-            fragment: true,
             ..WatchCreateRequest::default()
         };
         let send = |mut request: Request<WatchRequest>| async move {
             request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
             let request = request.map(|create| stream::iter([create]).chain(stream::pending()));
             let client = WatchClient::new(self.channel.clone());
-            client.max_decoding_message_size(RESPONSE_BYTES_MAX).watch(request).await
+            client.max_decoding_message_size(usize::MAX).watch(request).await
         };
         self.call(WatchRequest { request_union: Some(RequestUnion::CreateRequest(all)) }, send)
             .await
@@ -159,7 +168,7 @@ impl EtcdConnection {
         send: impl Fn(Request<M>) -> F,
     ) -> Result<R, Status> {
         match self.within_timeout(send(self.request(message.clone()))).await {
-            Err(status) if status.code() == Code::Unauthenticated => {
+            Err(status) if is_token_stale(&status) => {
                 self.authenticate().await?;
                 self.within_timeout(send(self.request(message))).await
             }
@@ -232,6 +241,7 @@ fn channel(url: &str, flags: &EtcdFlags, timeout: Duration) -> Result<Channel, C
         let hint = "give the URL of one member without a user, such as https://etcd1:2379";
         usage("the URL of --from-etcd is invalid".to_owned(), hint)
     })?;
+    let endpoint = endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(timeout);
     let config = tls_config(url, flags)?;
 
     let name = endpoint.uri().host().unwrap_or_default().to_owned();

@@ -1,11 +1,13 @@
-//! Reads every change of a running etcd through a watch, in whole revisions and without a gap.
+//! Reads every change of a running etcd through a watch, without a gap.
 
 use std::sync::Arc;
 
-use api::wire::etcd::{Event, ResponseHeader, WatchResponse};
+use api::wire::etcd::{Event, RangeRequest, ResponseHeader, WatchResponse};
+use client::load::Row;
 use tonic::{Status, Streaming};
 
-use super::connection::EtcdConnection;
+use super::connection::{EtcdConnection, is_too_large};
+use super::{is_compacted, row};
 use crate::error::CommandError;
 use crate::exit::Exit;
 
@@ -16,14 +18,14 @@ pub(in super::super) struct Changes {
     /// The last revision that [`Self::next`] has returned.
     pub(in super::super) position: i64,
     watch: Option<Streaming<WatchResponse>>,
-    /// The events of a revision that the next fragment may continue.
-    unfinished: Vec<Event>,
+    /// The newest row that was copied.
+    newest_row: Option<Row>,
 }
 
 impl Changes {
     pub(super) fn new(connection: Arc<EtcdConnection>, start: &ResponseHeader) -> Self {
         let ResponseHeader { cluster_id, revision: position, .. } = *start;
-        Self { connection, cluster_id, position, watch: None, unfinished: Vec::new() }
+        Self { connection, cluster_id, position, watch: None, newest_row: None }
     }
 
     pub(in super::super) fn is_open(&self) -> bool {
@@ -32,14 +34,41 @@ impl Changes {
 
     pub(in super::super) async fn open(&mut self) -> Result<(), CommandError> {
         self.close();
+        self.check_history().await?;
         let opened = self.connection.watch(self.position + 1).await;
         self.watch = Some(opened.map_err(|status| self.connection.failure(&status))?);
         Ok(())
     }
 
+    /// Takes note of rows that are copied.
+    pub(in super::super) fn record(&mut self, rows: &[Row]) {
+        let newest = rows.iter().chain(&self.newest_row).max_by_key(|row| row.version);
+        self.newest_row = newest.cloned();
+    }
+
+    /// Fails if etcd was restored from a snapshot, and has since passed the position again. It may
+    /// then have the same cluster id, but not the same history.
+    async fn check_history(&self) -> Result<(), CommandError> {
+        let Some(copied) = &self.newest_row else { return Ok(()) };
+        let revision = copied.version.cast_signed();
+        let request = RangeRequest { key: copied.key.clone(), revision, ..RangeRequest::default() };
+        let found = match self.connection.range(request).await {
+            Ok(mut response) => response.kvs.pop().map(row),
+            Err(status) if is_compacted(&status) => return Ok(()),
+            Err(status) => return Err(self.connection.failure(&status)),
+        };
+
+        if found.as_ref() == Some(copied) {
+            return Ok(());
+        }
+        Err(lost(
+            &format!("its revision {revision} is no longer the one that was copied"),
+            REPLACED,
+        ))
+    }
+
     pub(in super::super) fn close(&mut self) {
         self.watch = None;
-        self.unfinished.clear();
     }
 
     /// Fails unless a linearizable read with this header has come from the store that is followed.
@@ -67,7 +96,12 @@ impl Changes {
         };
         let ended = || Status::unavailable("etcdserver: the watch has ended");
         let response = received.and_then(|response| response.ok_or_else(ended));
-        let response = response.map_err(|status| self.connection.failure(&status))?;
+        let response = response.map_err(|status| {
+            if is_too_large(&status) {
+                return lost("it cannot send changes this large", "run the import again");
+            }
+            self.connection.failure(&status)
+        })?;
 
         response.header.iter().try_for_each(|header| self.check_cluster(header))?;
         if response.compact_revision > 0 {
@@ -81,29 +115,16 @@ impl Changes {
         if response.canceled {
             return Err(self.connection.failure(&cancellation(response.cancel_reason)));
         }
-        self.whole_revisions(response.events, response.fragment)
-    }
-
-    fn whole_revisions(
-        &mut self,
-        received: Vec<Event>,
-        is_fragment: bool,
-    ) -> Result<Vec<Event>, CommandError> {
-        let mut events = std::mem::take(&mut self.unfinished);
-        events.extend(received);
-        if let Some(last) = events.last().map(revision).filter(|_| is_fragment) {
-            self.unfinished = events.split_off(events.partition_point(|it| revision(it) < last));
-        }
 
         // Every revision changes some key.
-        for events in events.chunk_by(|one, other| revision(one) == revision(other)) {
+        for events in response.events.chunk_by(|one, other| revision(one) == revision(other)) {
             let next = self.position + 1;
             if events.first().map(revision) != Some(next) {
                 return Err(lost(&format!("its watch has skipped revision {next}"), REPLACED));
             }
             self.position = next;
         }
-        Ok(events)
+        Ok(response.events)
     }
 }
 
