@@ -47,6 +47,7 @@ mod early;
 mod etcd;
 #[cfg(test)]
 mod etcd_follow;
+#[cfg(test)]
 mod etcd_import;
 #[cfg(test)]
 mod etcd_outage;

@@ -18,8 +18,8 @@ use crate::{Error, ErrorKind, Identities, Recipient};
 /// The format that this release writes.
 pub(super) const FORMAT: u8 = 1;
 
-const HASH_BYTES: u64 = 32;
-const TRAILER_BYTES: u64 = 4 + HASH_BYTES;
+const HASH_BYTES: usize = 32;
+const TRAILER_BYTES: u64 = 4 + HASH_BYTES as u64;
 const FRAME_HEADER_BYTES: usize = 16;
 
 /// Where the log of each group ends after a segment.
@@ -98,7 +98,7 @@ impl Footer {
         name: &str,
     ) -> Result<(Self, u64), Error> {
         let cut = || damaged("it is truncated or corrupt (SHA-256 mismatch)");
-        let (hashed, sum) = end.split_last_chunk::<{ HASH_BYTES as usize }>().ok_or_else(cut)?;
+        let (hashed, sum) = end.split_last_chunk::<HASH_BYTES>().ok_or_else(cut)?;
         if hash.chain_update(hashed).finalize()[..] != sum[..] {
             return Err(cut());
         }
