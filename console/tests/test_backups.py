@@ -12,7 +12,12 @@ class Backups(ConsoleTest):
     def setUpClass(cls):
         cls.to = Path(cls.enterClassContext(tempfile.TemporaryDirectory())) / "<b>backups"
         cls.to.mkdir()
-        cls.CLUSTER = (1, f"--set=backup.to={cls.to}", "--set=backup.every=5s", "--set=backup.continuous=true")
+        cls.CLUSTER = (
+            1,
+            f"--set=backup.to={cls.to}",
+            "--set=backup.every=5s",
+            "--set=backup.continuous=true",
+        )
         super().setUpClass()
 
     def test_the_overview_shows_the_newest_backup_and_why_the_next_one_fails(self):
