@@ -11,6 +11,9 @@ use tests::{Cluster, Options, binary, readme, shell};
 /// The page that runs by itself, because it needs known rows and a stand-in for the package.
 const LMDB_TOOLS: &str = "docs/operations/lmdb-tools.md";
 
+/// This page needs an S3 server, so the suite `s3` runs it.
+const SITE: &str = "docs/operations/site.md";
+
 #[test]
 fn every_page_with_an_executable_block_is_run() {
     let mut executable = Vec::new();
@@ -21,7 +24,7 @@ fn every_page_with_an_executable_block_is_run() {
         }
     }
     executable.sort();
-    let mut listed = [&readme::MANUAL[..], &[LMDB_TOOLS]].concat();
+    let mut listed = [&readme::MANUAL[..], &[LMDB_TOOLS, SITE]].concat();
     listed.sort_unstable();
     assert_eq!(executable, listed, "update readme::MANUAL");
 }

@@ -138,7 +138,7 @@ groups:
 
       - alert: RdbRequestsFail
         expr: |
-          sum by (cluster, namespace, service) (rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
+          sum by (cluster, namespace, service) (rate(rdb_requests_total{code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|replaced|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
             / sum by (cluster, namespace, service) (rate(rdb_requests_total[5m])) > 0.01
         for: 5m
         labels:
@@ -436,7 +436,7 @@ groups:
       - alert: RdbCoordinationFails
         # These requests are often too few to trigger RdbRequestsFail.
         expr: |
-          sum by (cluster, namespace, service, op) (rate(rdb_requests_total{op=~"watch|lease|lock",code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
+          sum by (cluster, namespace, service, op) (rate(rdb_requests_total{op=~"watch|lease|lock",code=~"busy|disk_full|indexing|internal_error|map_full|no_groups|no_leader|not_ready|outcome_unknown|proxy_clock|quota_exceeded|replaced|results_omitted|rights_old|shard_moving|stopping|timeout"}[5m]))
             / sum by (cluster, namespace, service, op) (rate(rdb_requests_total[5m])) > 0.05
         for: 10m
         labels:
