@@ -107,12 +107,13 @@ fn write_backups(page: &mut Exposition, diagnostics: &Diagnostics) {
     let taken_ms = backups.last.map_or(0, |last| last.taken_ms);
     page.family(&metric::BACKUP_LAST_SUCCESS).sample(&[], taken_ms as f64 / 1e3);
     page.family(&metric::BACKUP_PERIOD).sample(&[], backups.every_ms as f64 / 1e3);
-    page.family(&metric::BACKUP_FAILURES).sample(&[], backups.failures);
 
     let continuous = backups.continuous;
     page.family(&metric::BACKUP_CONTINUOUS).sample(&[], u64::from(continuous.is_some()));
     let point_ms = continuous.and_then(|continuous| continuous.recovery_point_ms).unwrap_or(0);
     page.family(&metric::BACKUP_RECOVERY_POINT).sample(&[], point_ms as f64 / 1e3);
+
+    page.family(&metric::BACKUP_FAILURES).sample(&[], backups.failures);
 }
 
 fn write_requests(page: &mut Exposition, state: &ServerState, metrics: &Metrics) {
