@@ -40,8 +40,8 @@ const BATCH_BYTES: usize = 4 << 20;
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 const LAG_LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A watch that is behind, and silent for this long, is opened again. The time then doubles, because
-/// the response may only be large.
+/// A watch that is behind, and silent for this long, is opened again. The time then doubles,
+/// because the response may only be large.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// How long a round waits for events if it has nothing else to do. An order waits as long.
