@@ -145,8 +145,8 @@ async fn a_node_with_an_old_map_finds_the_new_group() {
 fn every_course_test_maps_to_an_existing_test() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
     let files = fs::read_dir(root().join("tests/sim/src/scenarios")).unwrap();
-    let scenarios =
-        String::from_iter(files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap()));
+    let files = files.map(|it| it.unwrap().path()).filter(|path| path.is_file());
+    let scenarios = String::from_iter(files.map(|path| fs::read_to_string(path).unwrap()));
     let tests = read("control/src/sharding/tests.rs") + &read("tests/cluster/tests/versions.rs");
     let (table, mut names) = (read("tests/course.txt"), BTreeSet::new());
     for row in table.lines().filter(|row| !row.starts_with('#')) {
