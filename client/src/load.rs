@@ -20,6 +20,7 @@ use crate::entry::millis;
 use crate::error::Error;
 use crate::handle::Client;
 use crate::manage::RestRequest;
+use crate::response::json;
 
 /// The maximum number of rows or leases in one call.
 pub const ITEMS_MAX: usize = api::limits::LOAD_ITEMS_MAX;
@@ -120,10 +121,8 @@ impl Client {
         let rows: Value = rows.iter().map(Row::json).collect();
         let deleted: Value = deleted.iter().map(|key| STANDARD.encode(key)).collect();
         let update = json!({"load": load, "revision": revision, "rows": rows, "deleted": deleted});
-        let path = ["collections", collection, "load"];
-        let request = RestRequest::new("load", Method::POST, &path).ordered(collection);
-        let request = RestRequest { body: json!({"update": update}), ..request };
-        self.manage::<Updated>(request).await.map(|updated| updated.load)
+        let response = self.send_step(collection, json!({"update": update})).await?;
+        json::<Updated>(&response).map(|updated| updated.load)
     }
 
     /// Adds up to [`ITEMS_MAX`] rows, whose leases must have been added before.
@@ -138,9 +137,13 @@ impl Client {
     }
 
     async fn load_step(&self, collection: &str, body: Value) -> Result<(), Error> {
+        self.send_step(collection, body).await.map(drop)
+    }
+
+    async fn send_step(&self, collection: &str, body: Value) -> Result<Vec<u8>, Error> {
         let path = ["collections", collection, "load"];
         let request = RestRequest::new("load", Method::POST, &path).ordered(collection);
-        self.send(RestRequest { body, ..request }).await.map(drop)
+        self.send(RestRequest { body, ..request }).await
     }
 }
 

@@ -39,7 +39,7 @@ impl Orders {
         }
     }
 
-    /// Takes the pending order, which cannot be carried out.
+    /// Takes the pending order, which cannot be executed.
     pub(super) fn reject(&mut self, why: CommandError) {
         let _pending = self.lines.try_recv();
         self.rejection = Some(why);

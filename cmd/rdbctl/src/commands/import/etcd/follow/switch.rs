@@ -26,7 +26,7 @@ const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(3);
 const LAST_READS: u32 = 20;
 
 impl Follower<'_> {
-    /// Carries out an order, up to the last step of the load. If etcd is still written, it says so,
+    /// Executes an order, up to the last step of the load. If etcd is still written, it says so,
     /// and the command follows again. After an outage, the order stays.
     pub(super) async fn try_switch(
         &mut self,
