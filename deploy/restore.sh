@@ -124,14 +124,15 @@ load_backup() {
 # Sets the caller's `backup` to the path or URL of a verified backup or etcd snapshot, or to a
 # destination whose continuous backup is newer. In that case, it also sets `instant`.
 choose_backup() {
-    local replays='as with (--cluster [0-9a-f]+ --at [0-9T:.Z-]+)'
+    local kind cluster time
     say "verifying the backup"
     prepare_reader "$restore_source" ro
     if backup=$(verify_backup); then
         [ -z "$restore_into" ] ||
             fail "--into is only for an etcd snapshot" "leave it out to restore a backup of rdb"
         backup=${backup#/host}
-        if [[ $backup =~ $replays ]]; then instant=${BASH_REMATCH[1]} backup=$restore_source; fi
+        IFS=$'\t' read -r kind cluster time <<<"$backup"
+        [ "$kind" != continuous ] || instant="--cluster $cluster --at $time" backup=$restore_source
     elif [ "$backup" = etcd ] && verify_snapshot; then
         backup=$restore_source
     else
@@ -139,8 +140,8 @@ choose_backup() {
     fi
 }
 
-# Prints the chosen backup, and any note on a continuous one. For an etcd snapshot, it prints `etcd`
-# instead of the error, and fails.
+# Prints the chosen backup or instant. For an etcd snapshot, it prints `etcd` instead of the error,
+# and fails.
 verify_backup() {
     local line
     read_source backup verify -o plain "${reader_arguments[@]}" \
@@ -148,7 +149,6 @@ verify_backup() {
         while IFS= read -r line; do
             case $line in
             *' is an etcd snapshot'*) echo etcd && cat >/dev/null ;;
-            'note: a restore replays'*) echo "$line" ;;
             *) say "$line" ;;
             esac
         done

@@ -40,34 +40,12 @@ impl BackupSource {
         Err(usage(format!("{replay} is newer than any backup file up to then"), &hint))
     }
 
-    /// Like [`Self::resolve`], but only notes that a continuous backup has newer data.
-    pub(crate) fn resolve_file(
-        source: &Path,
-        args: &SourceArgs,
-        verbosity: Verbosity,
-    ) -> Result<Self, CommandError> {
-        let (replay, backup) = match args.choose(source, S3Options::default())? {
-            Choice::Backup(backup) => return Ok(Self::announce(backup, verbosity)),
-            Choice::Log(replay, backup) => (replay, backup),
-        };
-
-        let flags = format!("--cluster {} --at {}", replay.cluster(), time_text(replay.time_ms));
-        let check = "`rdb recover DESTINATION --dry-run` checks that log";
-        let note = format!("a restore replays the continuous backup, as with {flags}");
-        let Some(backup) = backup else {
-            return Err(failed(&format!("no backup file is usable, but {note}"), check));
-        };
-        output::note(format_args!("note: {note}; {check}"));
-        Ok(Self::announce(backup, verbosity))
-    }
-
-    fn announce(source: Source, verbosity: Verbosity) -> Self {
+    /// Takes a backup that was found, and prints its choice within a destination.
+    pub(crate) fn announce(source: Source, verbosity: Verbosity) -> Self {
         if source.is_chosen() {
             output::progress(verbosity).note(&format!("using {source}"));
         }
-        for newer in source.newer_clusters() {
-            output::note(format_args!("warning: {newer}"));
-        }
+        warn_of_newer_clusters(&source);
         Self(source)
     }
 
@@ -90,6 +68,12 @@ impl BackupSource {
 impl Display for BackupSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+pub(crate) fn warn_of_newer_clusters(source: &Source) {
+    for newer in source.newer_clusters() {
+        output::note(format_args!("warning: {newer}"));
     }
 }
 

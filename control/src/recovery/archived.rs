@@ -12,7 +12,6 @@ use std::path::Path;
 use api::auth::audit::time_text;
 use api::backup::BackupId;
 use api::{GroupId, NodeId};
-use archive::ErrorKind;
 use archive::log::{GroupEnds, LogFile, Plan, Replay};
 use disk::Fault;
 use disk::fault::OrFault;
@@ -63,13 +62,12 @@ impl Salvage {
 /// Applies the files of a plan. After an error, `current` names the file that was being read.
 fn follow(
     replay: &Replay,
-    Plan { base, segments }: Plan,
+    plan: Plan,
     folder: &Path,
     current: &mut String,
     output: &dyn RecoveryLog,
 ) -> Result<Remains, ReplayError> {
-    let names = segments.iter().map(|(name, _)| name.clone());
-    let mut files = replay.fetch([base].into_iter().chain(names).collect(), folder)?;
+    let mut files = replay.fetch(plan.names(), folder)?;
     let mut next_file = || files.next().expect("each name has a result");
     let mut replayer = Replayer::new(replay.cluster(), folder, replay.time_ms);
 
@@ -78,8 +76,8 @@ fn follow(
 
     let mut ends = GroupEnds::new();
     let mut complete_ms = None;
-    let count = segments.len();
-    for (number, (name, to_ms)) in segments.into_iter().enumerate() {
+    let count = plan.segments.len();
+    for (number, (name, to_ms)) in plan.segments.into_iter().enumerate() {
         *current = name;
         let mut file = next_file()?;
         while let Some(frame) = file.frame()? {
@@ -153,11 +151,10 @@ fn unconfirmed(meta: &MetaState, ends: &GroupEnds) -> Vec<Loss> {
 
 impl From<archive::Error> for ReplayError {
     fn from(error: archive::Error) -> Self {
-        match error.kind() {
-            // Retention may have deleted the file since it was listed.
-            ErrorKind::Damaged | ErrorKind::NotFound => Self::Damaged(error.to_string()),
-            _ => Self::Failed(error.into()),
+        if error.is_unusable_file() {
+            return Self::Damaged(error.to_string());
         }
+        Self::Failed(error.into())
     }
 }
 

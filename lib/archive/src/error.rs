@@ -47,6 +47,11 @@ impl Error {
         self.kind
     }
 
+    /// Whether a listed file is damaged or gone. Retention may have deleted it since the listing.
+    pub fn is_unusable_file(&self) -> bool {
+        matches!(self.kind, ErrorKind::Damaged | ErrorKind::NotFound)
+    }
+
     /// Returns what the user of a command should do next.
     pub fn advice(&self) -> &'static str {
         match self.kind {

@@ -18,7 +18,7 @@ use super::{Base, GroupEnds, Segment};
 use crate::destination::{Download, join_key, step, step_within};
 use crate::retention::{DAY_MS, delete};
 use crate::store::compute;
-use crate::{Destination, Draft, Error, ErrorKind, FileInfo, Recipient, STALL_TIMEOUT};
+use crate::{Destination, Draft, Error, FileInfo, Recipient, STALL_TIMEOUT};
 
 /// Several requests at once hide the latency of an object store.
 pub(super) const CONCURRENT_REQUESTS: usize = 16;
@@ -278,7 +278,7 @@ async fn read_footer(
 
     match read.await {
         Ok((footer, _)) => Ok(Some(footer)),
-        Err(error) if matches!(error.kind(), ErrorKind::Damaged | ErrorKind::NotFound) => {
+        Err(error) if error.is_unusable_file() => {
             tracing::warn!(file = %from.location().join(&key), %error, "cannot use a segment");
             Ok(None)
         }

@@ -44,6 +44,14 @@ pub struct Plan {
     pub segments: Vec<(String, u64)>,
 }
 
+impl Plan {
+    /// Returns the names of the base and the segments, in the order in which they are read.
+    pub fn names(&self) -> Vec<String> {
+        let segments = self.segments.iter().map(|(name, _)| name);
+        std::iter::once(&self.base).chain(segments).cloned().collect()
+    }
+}
+
 impl Replay {
     /// Finds the instant that `options` ask for in a destination. Returns `None` if that has no
     /// log, or if the log adds nothing to the `backup` that was chosen for the same options.

@@ -133,8 +133,8 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
     cluster.shell(&format!("rdb recover {source}/* --dry-run")).ok();
     cluster.shell(&format!("cp -r {source}/* copy && mkdir .replay.work-1")).ok();
     cluster.shell("rdb recover copy --dry-run").fails(2, "--cluster");
-    let verified = cluster.shell("rdbctl backup verify copy").err;
-    assert!(verified.contains("a restore replays the continuous backup"), "{verified}");
+    let verified = cluster.shell("rdbctl backup verify copy -o plain").ok();
+    assert!(verified.starts_with("continuous\t"), "{verified}");
 
     // A log that has stopped does not stand in for a newer backup.
     cluster.shell(&format!("rdbctl backup {source}")).ok();
@@ -146,6 +146,7 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
     let whole = fs::read(victim).unwrap();
     fs::write(victim, &whole[..whole.len() - 1]).unwrap();
     cluster.shell(&restore).fails(22, "truncated");
+    cluster.shell(&format!("rdbctl backup verify {source}")).fails(1, "the nearest instant");
     fs::remove_file(victim).unwrap();
     let failed = cluster.shell(&restore);
     let nearest = failed.err.split("the nearest instant is ").nth(1).unwrap()[..24].to_owned();

@@ -1,16 +1,18 @@
 //! `rdbctl backups verify`: reads a whole backup, and prints its summary.
 
+mod continuous;
+
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use api::auth::audit::time_text;
-use archive::{Identities, Input};
+use archive::{Choice, Identities, Input, S3Options};
 use backup::Summary;
 use clap::Args;
 use cli::backup::{SourceArgs, is_stream};
 use serde_json::json;
 
-use crate::backup_source::{BackupSource, unusable};
+use crate::backup_source::{BackupSource, unusable, warn_of_newer_clusters};
 use crate::context::Context;
 use crate::error::{CommandError, usage};
 use crate::flags::OutputFormat;
@@ -23,7 +25,9 @@ use crate::output::{self, Output};
   rdbctl backup verify night.backup -o json
   rdbctl backup verify s3://bucket/prod --at 2027-01-05T10:00:00Z --identity key.txt
 
-To check a continuous backup, run `rdb recover DESTINATION --dry-run`.")]
+In a destination, it checks what `rdb restore` would use. If that is the continuous backup, it
+downloads those files to the temporary directory, a few at a time, and the plain format has the word
+`continuous`, the cluster and the instant. `rdb recover DESTINATION --dry-run` also replays them.")]
 pub(crate) struct VerifyArgs {
     /// A backup file or S3 object, a directory or `s3://BUCKET/PREFIX`, or `-` for stdin.
     source: PathBuf,
@@ -37,7 +41,13 @@ pub(super) fn run(context: &Context, args: &VerifyArgs) -> Result<Output, Comman
     let (name, bytes) = if is_stream(source) {
         (source.display().to_string(), open_stream(source, flags)?)
     } else {
-        let source = BackupSource::resolve_file(source, flags, verbosity)?;
+        let source = match flags.choose(source, S3Options::default())? {
+            Choice::Backup(backup) => BackupSource::announce(backup, verbosity),
+            Choice::Log(replay, backup) => {
+                backup.iter().for_each(warn_of_newer_clusters);
+                return continuous::run(context, *replay);
+            }
+        };
         (source.to_string(), source.input()?)
     };
     let mut progress = output::progress(verbosity);
