@@ -22,6 +22,18 @@ def wait_for_new_backup(release):
     release.log("a new backup is complete")
 
 
+def wait_for_recovery_point(release):
+    """Waits until the continuous backup has all writes from before this call."""
+    now_ms = time.time() * 1000
+    client = release.client()
+
+    def check():
+        nodes = client.get("/v1/backups")["nodes"]
+        assert any((node["continuous"]["recovery_point_ms"] or 0) > now_ms for node in nodes), nodes
+
+    eventually(check)
+
+
 class Backups(unittest.TestCase):
     def test_restore_from_s3_runs_once_despite_a_restart_and_an_empty_volume(self):
         identity = run("age-keygen")
@@ -50,3 +62,18 @@ class Backups(unittest.TestCase):
                 release.wait_healthy()
                 wait_for_new_backup(release)
             self.assertNotEqual(restored.cluster_ids, original.cluster_ids)
+
+    def test_copy_from_a_continuous_backup_has_all_writes_and_stores_nothing(self):
+        with S3Server() as s3, Release("continuous") as release:
+            values = s3.grant_access(release) | {"backup": {"to": DESTINATION, "continuous": True}}
+            release.install(values)
+            with CheckedWrites(release) as original:
+                wait_for_recovery_point(release)
+            wait_for_recovery_point(release)
+
+            release.helm("uninstall", "rdb")
+            release.kubectl("delete", "pvc", "--all", TIMEOUT)
+            release.install(values | {"restore": {"from": DESTINATION, "copy": True}})
+            client = release.client()
+            self.assertEqual(stored_writes(client), original.acknowledged)
+            eventually(lambda: self.assertIn("is a copy", str(client.get("/v1/backups"))))

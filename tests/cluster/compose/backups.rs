@@ -3,8 +3,9 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+use api::schedule::Backups;
 use archive::testing::KeyPair;
 use archive::{Location, S3Options};
 use serde_json::Value;
@@ -49,6 +50,44 @@ async fn a_compressed_etcd_snapshot_is_restored_with_a_bump() {
     assert_eq!(range["kvs"][0]["value"], "c2F2ZWQ=", "{range}");
     let revision: u64 = range["header"]["revision"].as_str().unwrap().parse().unwrap();
     assert_eq!((revision - (1 << 40)) / 1_000, 1_000_000, "{range}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_continuous_backup_restores_the_writes_after_the_last_backup() {
+    let compose = Compose::prepare().with_variable("RDB_NODES", "3");
+    let backups = compose.home().join("rdb-backups");
+    let keys = KeyPair::generate();
+    let identity = compose.home().join("key.txt");
+    fs::write(&identity, &keys.identity).unwrap();
+    let mut start = compose.startup();
+    start.env("RDB_BACKUP_TO", &backups).env("RDB_BACKUP_CONTINUOUS", "true");
+    printed(start.env("RDB_BACKUP_RECIPIENTS", keys.recipient.to_string()).arg("--auth"));
+
+    wait_for_backup(&compose, 0).await;
+    for key in KEYS {
+        put(&compose, key);
+    }
+    let written_ms = u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    until("the recovery point passes the writes", BACKUP_MAX, async || {
+        let status = backup_status(&compose);
+        let point_ms = status.continuous().and_then(|continuous| continuous.recovery_point_ms);
+        (point_ms > Some(written_ms)).then_some(()).ok_or(format!("{status:?}"))
+    })
+    .await;
+
+    (0..3).for_each(|n| destroy(&compose, n));
+    printed(compose.script("stopDev.sh").args(["--volumes", "--yes"]));
+    let mut start = compose.startup();
+    printed(start.arg("--restore").arg(&backups).arg("--identity").arg(&identity).arg("--copy"));
+    has_rows(&compose, &KEYS).await;
+
+    // The script has remembered the destination, which a copy must leave alone.
+    until("the copy reports the destination", BACKUP_MAX, async || {
+        let status = format!("{:?}", backup_status(&compose));
+        status.contains("this cluster is a copy").then_some(()).ok_or(status)
+    })
+    .await;
+    assert_eq!(fs::read_dir(&backups).unwrap().count(), 1);
 }
 
 async fn restore_and_recover(compose: Compose, coverage: Coverage) {
@@ -125,6 +164,11 @@ fn run(compose: &Compose, lines: &[readme::Line], shell: &mut Command) {
     readme::check(lines, shell, compose.home(), &proxy::names());
 }
 
+/// Returns the response of `GET /v1/backups`.
+fn backup_status(compose: &Compose) -> Backups {
+    serde_json::from_str(&printed(&mut curl(compose, "/v1/backups"))).unwrap()
+}
+
 /// Kills a node, and deletes its directory or volume.
 fn destroy(compose: &Compose, n: usize) {
     compose.docker(&["rm", "--force", &compose.node(n)]);
@@ -165,14 +209,20 @@ pub fn put(compose: &Compose, key: &str) {
     send(compose, &Request::put_key("users", key, &key.to_uppercase()));
 }
 
-/// Sends a request to the proxy's `/command`, with the token that the start script saved.
+/// Sends a request to the proxy's `/command`.
 fn send(compose: &Compose, request: &Request) -> Value {
+    let mut curl = curl(compose, "/command");
+    serde_json::from_str(&printed(curl.args(["--data", &request.body.to_string()]))).unwrap()
+}
+
+/// Returns a request for a path of the proxy, with the token that the start script saved.
+fn curl(compose: &Compose, path: &str) -> Command {
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--show-error", "--fail", "--retry", "5"]);
     curl.arg("--cacert").arg(compose.certificate("ca.crt"));
-    curl.args(["--oauth2-bearer", &token(compose), "--data", &request.body.to_string()]);
-    curl.arg(format!("https://localhost:{}/command", compose.port()));
-    serde_json::from_str(&printed(&mut curl)).unwrap()
+    curl.args(["--oauth2-bearer", &token(compose)]);
+    curl.arg(format!("https://localhost:{}{path}", compose.port()));
+    curl
 }
 
 fn token(compose: &Compose) -> String {
