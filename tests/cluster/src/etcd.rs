@@ -67,6 +67,7 @@ impl Background {
 pub struct Etcd {
     url: String,
     peer: String,
+    flags: Vec<String>,
     process: Option<Background>,
     folder: TempDir,
 }
@@ -74,7 +75,12 @@ pub struct Etcd {
 impl Etcd {
     /// Starts an empty one on free loopback ports, and blocks until it takes requests.
     pub fn start() -> Self {
-        let mut etcd = Self::stopped();
+        Self::start_with(Vec::new())
+    }
+
+    /// Like [`Self::start`], with further flags.
+    pub fn start_with(flags: Vec<String>) -> Self {
+        let mut etcd = Self { flags, ..Self::stopped() };
         etcd.resume();
         etcd
     }
@@ -93,7 +99,7 @@ impl Etcd {
         let folder = tempfile::Builder::new().prefix("rdb-tests-etcd-").tempdir();
         let folder = folder.expect("make a temporary directory");
         let [url, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        Self { url, peer, process: None, folder }
+        Self { url, peer, flags: Vec::new(), process: None, folder }
     }
 
     fn member_flags(&self) -> [String; 3] {
@@ -107,7 +113,7 @@ impl Etcd {
     /// Starts it on the data that it has.
     pub fn resume(&mut self) {
         let mut etcd = command(self.folder.path(), "etcd");
-        etcd.args(self.member_flags()).args([
+        etcd.args(self.member_flags()).args(&self.flags).args([
             "--listen-peer-urls",
             &self.peer,
             "--unsafe-no-fsync",

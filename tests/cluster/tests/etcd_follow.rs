@@ -19,6 +19,9 @@ use rand::{RngExt, SeedableRng};
 use tests::deadline::until;
 use tests::etcd::Etcd;
 use tests::{Cluster, Options, shell};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 use crate::etcd_import::{Store, etcdctl};
 
@@ -32,11 +35,16 @@ pub(crate) struct Follower {
 
 impl Follower {
     pub(crate) fn start(cluster: &Cluster, url: &str) -> Self {
+        Self::start_with(cluster, url, &[])
+    }
+
+    fn start_with(cluster: &Cluster, url: &str, flags: &[&str]) -> Self {
         let output = cluster.root().join(format!("follow-{}.out", rand::random::<u32>()));
         let file = File::create(&output).unwrap();
         let mut command = shell::program(cluster.root(), "rdbctl");
         command.args(["import", "--from-etcd", url, "--follow", "-q", "--timeout", "10s"]);
         command.arg("--cacert").arg(&cluster.ca).args(["-e", cluster.node(0).client.base()]);
+        command.args(flags);
         command.stdin(Stdio::piped()).stdout(file.try_clone().unwrap()).stderr(file);
         Self { process: command.spawn().unwrap(), output }
     }
@@ -255,4 +263,61 @@ async fn a_forgotten_follower_neither_writes_into_a_new_load_nor_drops_it() {
     follower.press_enter();
     follower.ends_with(0, "imported 1 rows").await;
     assert_eq!(cluster.shell("rdbctl get etcd config").ok(), "production\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jwt_is_renewed_after_a_change_of_etcds_roles() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let secret = cluster.root().join("secret");
+    fs::write(&secret, "password").unwrap();
+    let jwt = format!("--auth-token=jwt,priv-key={},sign-method=HS256", secret.display());
+    let etcd = Etcd::start_with(vec![jwt, "--bcrypt-cost=4".to_owned()]);
+    for step in ["user add root:password", "auth enable"] {
+        cluster.shell(&format!("{} {step}", etcdctl(etcd.url()))).ok();
+    }
+
+    let login = ["--etcd-user", "root", "--etcd-password-file", "secret", "--allow-open"];
+    let mut follower = Follower::start_with(&cluster, etcd.url(), &login);
+    follower.wait_output("caught up").await;
+    for step in ["role add reader", "put a 1"] {
+        cluster.shell(&format!("{} --user root:password {step}", etcdctl(etcd.url()))).ok();
+    }
+
+    follower.press_enter();
+    follower.ends_with(0, "imported 1 rows").await;
+}
+
+/// Relays connections to etcd. Each message makes the open ones silent, without closing them.
+async fn relay_until_silenced(listener: TcpListener, to: String, silence: watch::Sender<()>) {
+    loop {
+        let (mut client, _) = listener.accept().await.unwrap();
+        let mut etcd = TcpStream::connect(&to).await.unwrap();
+        let mut silenced = silence.subscribe();
+        tokio::spawn(async move {
+            tokio::select! {
+                _closed = copy_bidirectional(&mut client, &mut etcd) => {}
+                _ = silenced.changed() => std::future::pending().await,
+            }
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_that_has_died_in_silence_is_replaced() {
+    let cluster = Cluster::start_with(Options::default().nodes(1).groups(1)).await;
+    let etcd = Etcd::start();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let to = etcd.url().trim_start_matches("http://").to_owned();
+    let silence = watch::Sender::new(());
+    tokio::spawn(relay_until_silenced(listener, to, silence.clone()));
+
+    let mut follower = Follower::start(&cluster, &url);
+    follower.wait_output("caught up").await;
+    silence.send(()).unwrap();
+    Store::of_etcd(&etcd).put("a", "1", 0).await;
+    follower.wait_output("etcd is back").await;
+
+    follower.press_enter();
+    follower.ends_with(0, "imported 1 rows").await;
 }
