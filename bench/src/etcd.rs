@@ -103,6 +103,8 @@ pub(crate) fn commands(
         command.args(["--initial-advertise-peer-urls", &peer(n)]);
         command.args(["--initial-cluster", &all.join(",")]);
         command.args(["--initial-cluster-state", "new"]);
+        // The default of etcd 3.6. That of 3.5 keeps ten times as many log entries in memory.
+        command.arg("--snapshot-count=10000");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command
     };

@@ -160,7 +160,7 @@ def servers() -> Iterator[None]:
         commands.append(
             f"etcd --name={member} --initial-cluster={cluster} --log-level=fatal "
             f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer} "
-            f"--listen-client-urls={url} --advertise-client-urls={url}"
+            f"--listen-client-urls={url} --advertise-client-urls={url} --snapshot-count=10000"
         )
 
     with ExitStack() as cleanup:
