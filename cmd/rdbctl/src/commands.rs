@@ -58,18 +58,13 @@ use crate::signals;
 
 const EXAMPLES: &str = "\
 Examples:
-  rdbctl put users alice 1                 write a row
-  rdbctl get users alice                   print its value
-  rdbctl scan users --prefix a             list rows by key
-  rdbctl watch users                       print changes as they happen
-  rdbctl status                            show the state of the cluster
-  rdbctl top                               show which clients cause the load
-  rdbctl node drain db3                    move a node's replicas to other nodes
-  rdbctl group add                         add a group, which takes its share of the shards
-  rdbctl auth token create --role app      create a token to use as RDBCTL_TOKEN
-  rdbctl backup night.backup               back up the whole cluster to one file
-  rdbctl status -e db1:8080 --cacert ca.crt
+  rdbctl collections create users --ordered  create a collection before its first put
+  rdbctl put users alice admin               write a row, and print its version
+  rdbctl get users alice                     print its value
+  rdbctl scan users --prefix a               list rows by key
+  rdbctl status -e db1:8080 --cacert ca.crt  check a cluster on other machines";
 
+const NOTES: &str = "\
 If `rdb dev` runs in the working directory, rdbctl reads the endpoints and the CA from
 rdb-dev/dev.json. The file is ignored if a flag or an environment variable sets --cacert,
 --insecure-skip-verify or an endpoint outside that cluster. `rdbctl config` shows what is used.
@@ -81,9 +76,10 @@ lines escape backslashes, control characters and invalid UTF-8, as in `a\\tb\\xf
 reads that form back. If a JSON object has `\"encoding\": \"base64\"`, both its key and its value
 are in base64.";
 
-/// Read and write rows in an rdb cluster, and manage its nodes, groups and access control.
+/// Read and write rows in an rdb cluster, and manage that cluster.
 #[derive(Debug, Parser)]
-#[command(name = "rdbctl", version, after_help = help_tail(), max_term_width = 100)]
+#[command(name = "rdbctl", version, max_term_width = 100)]
+#[command(before_help = EXAMPLES, after_help = help_tail())]
 pub struct Cli {
     /// The flags that apply to every command.
     #[command(flatten)]
@@ -209,5 +205,5 @@ impl Cli {
 }
 
 fn help_tail() -> String {
-    format!("{EXAMPLES}\n\n{}", cli::exit::help(&CODES))
+    format!("{NOTES}\n\n{}", cli::exit::help(&CODES))
 }

@@ -218,6 +218,16 @@ fn invalid_arguments_are_rejected_before_any_request() {
 }
 
 #[test]
+fn the_first_screen_of_the_help_has_only_what_a_newcomer_needs() {
+    let (_, help, _) = ran(&["--help"], b"");
+    let screen = Vec::from_iter(help.lines().take(24)).join("\n");
+    assert!(screen.contains("--ordered") && screen.contains("\n  backup "), "{screen}");
+    for concept in ["shard", "group", "hash", "revision", "without a key"] {
+        assert!(!screen.contains(concept), "{concept} in {screen}");
+    }
+}
+
+#[test]
 fn every_command_has_help_with_an_example() {
     let (code, help, _) = ran(&["--help"], b"");
     assert_eq!(code, 0);

@@ -48,9 +48,10 @@ fn render_command(command: &Command, level: usize) -> Vec<String> {
     ];
 
     // Paragraphs with indented lines, such as examples, are preformatted. The others are prose.
-    let after_help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let texts = command.get_before_help().into_iter().chain(command.get_after_help());
+    let help = Vec::from_iter(texts.map(ToString::to_string)).join("\n\n");
     let (examples, notes): (Vec<&str>, Vec<&str>) =
-        after_help.split_terminator("\n\n").partition(|paragraph| paragraph.contains("\n  "));
+        help.split_terminator("\n\n").partition(|paragraph| paragraph.contains("\n  "));
     let usage = command.clone().render_usage().to_string();
     let preformatted = [vec![usage.as_str()], examples].concat().join("\n\n");
     blocks.push(format!("```text\n{preformatted}\n```"));

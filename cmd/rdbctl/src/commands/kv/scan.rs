@@ -18,7 +18,7 @@ use crate::missing;
 use crate::output::{self, Output};
 use crate::selection::{PrefixArgs, RangeArgs};
 
-/// List rows in key order or value order.
+/// List rows in key order. With --by, list them in value order.
 #[derive(Debug, Args)]
 #[command(
     visible_alias = "range",

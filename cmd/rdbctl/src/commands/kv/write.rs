@@ -16,7 +16,7 @@ use crate::input::{self, EscapeFlag, STDIN};
 use crate::output::Output;
 use crate::value;
 
-/// Write a value under a key, or add a value without a key.
+/// Write a value under a key. With --value, add a value without a key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   rdbctl put users alice 1
