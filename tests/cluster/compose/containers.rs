@@ -2,10 +2,11 @@
 
 use std::process::Command;
 use std::time::Duration;
+use std::{env, fs};
 
-use tests::compose::{Compose, printed};
+use tests::compose::{Compose, FROM_SOURCE, printed};
 use tests::raw::{Raw, request};
-use tests::{NODES, readme};
+use tests::{NODES, binary, readme};
 
 use crate::proxy;
 
@@ -27,7 +28,17 @@ pub fn nothing_is_exposed(compose: &Compose) {
     }
     let bytes = compose.docker(&["image", "inspect", "--format", "{{.Size}}", "rdb:test"]);
     let bytes: u64 = bytes.trim().parse().unwrap();
-    assert!(bytes < 120_000_000, "the image has {bytes} bytes");
+    assert!(bytes < image_bytes_max(), "the image has {bytes} bytes");
+}
+
+/// The binaries under test are larger than the shipped ones, so only the rest of the image counts.
+fn image_bytes_max() -> u64 {
+    if env::var_os(FROM_SOURCE).is_some() {
+        return 120_000_000;
+    }
+    let programs = ["rdb", "rdbctl"].map(|name| binary::path().with_file_name(name));
+    let program_bytes: u64 = programs.iter().map(|path| fs::metadata(path).unwrap().len()).sum();
+    program_bytes + 10_000_000
 }
 
 /// Runs `rdb inspect` on a running node, as docs/operations/troubleshooting.md describes.
