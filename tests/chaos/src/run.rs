@@ -31,8 +31,8 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
 const ATTEMPTS: u64 = 3;
 /// The pause between faults while the run is behind schedule.
 const HURRIED: Duration = Duration::from_millis(500);
-/// A run may take this many times its planned length to reach the planned number of operations.
-const RUN_MAX: u32 = 2;
+/// A run that lacks operations goes on for as long as the clients complete one within this time.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a healed cluster may take until it serves, and until its replicas are equal.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Scans of all shards, of which a run must show one in so many seconds.
@@ -150,14 +150,23 @@ async fn inject_all(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
         }
     }
     sleep(plan.run.saturating_sub(start.elapsed())).await;
-    // A slow or busy machine needs longer for the same number of operations.
-    let goal = plan.goal();
-    let completed = testbed.context.recorder.operations();
-    if completed < goal.ops {
-        progress(&format!("waiting for {} operations, of which {completed} are done", goal.ops));
+    wait_for_operations(testbed, plan.goal().ops, progress).await;
+}
+
+/// Waits for the planned number of operations, which takes longer on a slow or busy machine.
+async fn wait_for_operations(testbed: &Testbed, goal: u64, progress: &impl Fn(&str)) {
+    let mut completed = testbed.context.recorder.operations();
+    if completed < goal {
+        progress(&format!("waiting for {goal} operations, of which {completed} are done"));
     }
-    while testbed.context.recorder.operations() < goal.ops && start.elapsed() < plan.run * RUN_MAX {
+
+    let mut progressed_at = Instant::now();
+    while completed < goal && progressed_at.elapsed() < PROGRESS_TIMEOUT {
         sleep(POLL_INTERVAL).await;
+        let before = std::mem::replace(&mut completed, testbed.context.recorder.operations());
+        if completed > before {
+            progressed_at = Instant::now();
+        }
     }
 }
 
