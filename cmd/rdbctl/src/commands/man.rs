@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use clap::{Args, CommandFactory};
+use clap::{Args, Command, CommandFactory};
 use clap_mangen::Man;
 
-use crate::commands::Cli;
+use crate::commands::{Cli, EXAMPLES, help_tail};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::output::Output;
@@ -28,10 +28,15 @@ pub(super) fn run(args: &ManArgs) -> Result<Output, CommandError> {
     }
 }
 
+/// Returns the command line with the examples at its end, because a man page omits `before_help`.
+fn command() -> Command {
+    Cli::command().after_help(format!("{EXAMPLES}\n\n{}", help_tail()))
+}
+
 /// Renders the page `rdbctl(1)`.
 fn page() -> String {
     let mut page = Vec::new();
-    Man::new(Cli::command()).render(&mut page).expect("writing to memory cannot fail");
+    Man::new(command()).render(&mut page).expect("writing to memory cannot fail");
     String::from_utf8_lossy(&page).into_owned()
 }
 
@@ -43,12 +48,17 @@ fn write_pages(dir: &Path) -> Result<(), CommandError> {
         hint: "choose a writable directory".to_owned(),
     };
     fs::create_dir_all(dir).map_err(write_error)?;
-    clap_mangen::generate_to(Cli::command(), dir).map_err(write_error)
+    clap_mangen::generate_to(command(), dir).map_err(write_error)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_main_page_has_the_examples() {
+        assert!(page().contains("rdbctl put users alice admin"), "{}", page());
+    }
 
     #[test]
     fn every_command_has_a_page() {
