@@ -56,12 +56,8 @@ async fn a_compressed_etcd_snapshot_is_restored_with_a_bump() {
 async fn a_continuous_backup_restores_the_writes_after_the_last_backup() {
     let compose = Compose::prepare().with_variable("RDB_NODES", "3");
     let backups = compose.home().join("rdb-backups");
-    let keys = KeyPair::generate();
     let identity = compose.home().join("key.txt");
-    fs::write(&identity, &keys.identity).unwrap();
-    let mut start = compose.startup();
-    start.env("RDB_BACKUP_TO", &backups).env("RDB_BACKUP_CONTINUOUS", "true");
-    printed(start.env("RDB_BACKUP_RECIPIENTS", keys.recipient.to_string()).arg("--auth"));
+    start_with_backups(&compose, ("RDB_BACKUP_CONTINUOUS", "true"));
 
     wait_for_backup(&compose, 0).await;
     for key in KEYS {
@@ -92,7 +88,7 @@ async fn a_continuous_backup_restores_the_writes_after_the_last_backup() {
 
 async fn restore_and_recover(compose: Compose, coverage: Coverage) {
     let compose = compose.with_variable("RDB_NODES", "3");
-    start_with_backups(&compose);
+    start_with_backups(&compose, ("RDB_BACKUP_EVERY", "5s"));
     for key in KEYS {
         put(&compose, key);
     }
@@ -125,11 +121,11 @@ async fn restore_and_recover(compose: Compose, coverage: Coverage) {
     put(&compose, "recovered");
 }
 
-fn start_with_backups(compose: &Compose) {
+fn start_with_backups(compose: &Compose, (variable, value): (&str, &str)) {
     let keys = KeyPair::generate();
     fs::write(compose.home().join("key.txt"), &keys.identity).unwrap();
     let mut start = compose.startup();
-    start.env("RDB_BACKUP_TO", compose.home().join("rdb-backups")).env("RDB_BACKUP_EVERY", "5s");
+    start.env("RDB_BACKUP_TO", compose.home().join("rdb-backups")).env(variable, value);
     let report =
         printed(start.env("RDB_BACKUP_RECIPIENTS", keys.recipient.to_string()).arg("--auth"));
     assert!(report.contains("rdb-backups, encrypted"), "{report}");
