@@ -1,12 +1,13 @@
 //! Clients that run on one node, and show whether it serves. They are not part of the history.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::collection::Layout;
 use api::row::LeaseId;
 use api::service::{Call, Grant, Kv, Leases as _, OutsideId, RequestError};
-use api::{Condition, GroupId, RequestId};
+use api::{Condition, RequestId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
@@ -26,7 +27,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(500);
 /// Longer than a leader needs to notice blocked links, and shorter than the failover.
 const TTL: Duration = Duration::from_millis(3_500);
 
-/// Writes and reads a row of each group in turn, until it is dropped.
+/// Writes and reads a new row of each group in turn, until it is dropped.
 pub struct Prober {
     /// The node that it calls.
     pub node: usize,
@@ -63,20 +64,21 @@ impl Prober {
         call_at: impl Fn(Duration) -> Call + Send + Sync + 'static,
     ) -> Self {
         let meta = testbed.meta();
-        let key_in = |gid: &GroupId| {
-            let mut keys = (0..10_000).map(|number: u32| number.to_string());
-            let shard = |key: &String| Layout::Hashed.shard(ROWS, key.as_bytes());
-            Some((*gid, keys.find(|key| meta.owner(shard(key)) == Some(*gid))?))
-        };
-        let keys = Vec::from_iter(meta.groups.iter().filter_map(key_in));
+        let owner = move |key: &str| meta.owner(Layout::Hashed.shard(ROWS, key.as_bytes()));
+        let mut keys = (0_u64..).map(move |number| format!("{n}-{number}"));
+        let groups = BTreeSet::from_iter(keys.clone().take(10_000).filter_map(|key| owner(&key)));
 
         let results = Arc::<Mutex<ProbeResults>>::default();
         let shared = Arc::downgrade(&results);
         testbed.node(n).call(async move |control| {
             let value = "v".repeat(VALUE_BYTES);
-            for (gid, key) in keys.iter().cycle().skip(n) {
+            for gid in groups.iter().cycle().skip(n) {
                 let Some(results) = shared.upgrade() else { return };
                 let now = || turmoil::sim_elapsed().unwrap_or_default();
+
+                // Overwriting a row of this size would exceed an entry's work budget under tiny
+                // bounds. The group would then turn probes away for a reason other than the defect.
+                let key = &keys.find(|key| owner(key) == Some(*gid)).expect("keys never end");
 
                 let began = now();
                 let write = put(ROWS, key, &value, Condition::Always);
