@@ -4,7 +4,6 @@
 //! form a complete and consistent file. The healed cluster must complete a backup.
 
 use std::convert::Infallible;
-use std::io;
 use std::time::Duration;
 
 use api::backup::{Backup, FORMAT, Spool};
@@ -49,18 +48,21 @@ impl<'a> Backups<'a> {
         }
     }
 
-    /// Takes a backup of the healed cluster. It is a violation if that keeps failing.
-    pub async fn finish(&mut self) {
+    /// Returns a backup of the healed cluster. It is a violation if that keeps failing.
+    pub async fn finish(&mut self) -> Option<Vec<u8>> {
         let mut last = String::new();
         for _ in 0..FINAL_ATTEMPTS_MAX {
-            let Err(why) = self.take().await else { return };
-            last = why;
+            match self.take().await {
+                Ok(file) => return Some(file),
+                Err(why) => last = why,
+            }
             sleep(RETRY_PAUSE).await;
         }
         self.testbed.context.violated(format!("the healed cluster takes no backup: {last}"));
+        None
     }
 
-    async fn take(&mut self) -> Result<(), String> {
+    async fn take(&mut self) -> Result<Vec<u8>, String> {
         let client = self.testbed.operator(self.rng.random_range(0..NODES));
         let started = request(&client, "POST", &format!("/v1/backups?format={FORMAT}")).await?;
         let backup: Backup =
@@ -68,13 +70,14 @@ impl<'a> Backups<'a> {
         let path = format!("/v1/backups/{}", backup.manifest.id);
         let read = timeout(BACKUP_TIMEOUT, self.read(&client, &path, &backup)).await;
         let _released_or_abandoned = request(&client, "DELETE", &path).await;
-        read.map_err(|late| late.to_string())??;
+        let file = read.map_err(|late| late.to_string())??;
         self.completed += 1;
-        Ok(())
+        Ok(file)
     }
 
-    async fn read(&self, client: &Client, path: &str, backup: &Backup) -> Result<(), String> {
-        let writer = Writer::begin(io::sink(), &backup.manifest, backup.extension.as_ref());
+    async fn read(&self, client: &Client, path: &str, backup: &Backup) -> Result<Vec<u8>, String> {
+        let mut file = Vec::new();
+        let writer = Writer::begin(&mut file, &backup.manifest, backup.extension.as_ref());
         let mut writer = writer.map_err(|error| self.damaged(error))?;
         for Spool { group, node } in &backup.spools {
             let mut offset = 0;
@@ -88,7 +91,8 @@ impl<'a> Backups<'a> {
                 sleep(POLL_INTERVAL).await;
             }
         }
-        writer.finish().map(drop).map_err(|error| self.damaged(error))
+        writer.finish().map_err(|error| self.damaged(error))?;
+        Ok(file)
     }
 
     /// Records damage that no node reported.

@@ -69,6 +69,7 @@ pub fn plan(seed: u64) -> Plan {
         replicas: NODES,
         snapshot_log_bytes: 1 << 20,
         log_keep_entries: LOG_KEEP_ENTRIES,
+        archives: false,
     };
     let load = Load {
         keys: 12,

@@ -38,5 +38,8 @@ pub fn keep(
         let logs = member.disk.with_file_name(format!("{}.log", member.node.name));
         shell::run(&["cp", "-a", &logs.display().to_string(), &target])?;
     }
+    if let Some(archive) = &testbed.archive {
+        shell::run(&["cp", "-a", &archive.folder(), &target])?;
+    }
     Ok(kept)
 }

@@ -19,7 +19,7 @@
 //! * [`reshard`] moves shards and changes groups throughout the run, while [`scan_checker`] checks
 //!   that no row is lost or duplicated.
 //! * [`coordination`] adds TTLs, transactions, watches, leases and locks to the workload, with auth
-//!   in some runs. [`backups`] are taken and verified meanwhile.
+//!   in some runs. [`backups`] are taken and verified meanwhile, and the nodes keep an [`archive`].
 //! * [`crash_case`] pairs each crash point with a [`scenario`] that reaches it, and [`crashes`]
 //!   runs all pairs against a build with failpoints.
 //!
@@ -37,6 +37,7 @@
 //!
 //! This crate uses only the binary under test and the client-facing types of its API.
 
+pub mod archive;
 pub mod backups;
 pub mod change;
 pub mod client;

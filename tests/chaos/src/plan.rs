@@ -83,6 +83,8 @@ pub struct Settings {
     pub snapshot_log_bytes: u64,
     /// Entries kept behind a snapshot.
     pub log_keep_entries: u64,
+    /// Whether the nodes keep a continuous backup.
+    pub archives: bool,
 }
 
 /// The parameters of the workload.
@@ -125,6 +127,7 @@ impl Plan {
             replicas,
             snapshot_log_bytes: 1 << rng.random_range(17..=20),
             log_keep_entries: rng.random_range(0..=1_000),
+            archives: true,
         };
         let load = Load {
             keys: rng.random_range(12..=24),

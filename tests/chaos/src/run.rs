@@ -107,7 +107,12 @@ pub async fn run(
     };
     let ((), etcd) =
         tokio::join!(Box::pin(under_faults), coordination::run(plan, &testbed.context, token));
-    backups.finish().await;
+    if let Some((backup, archive)) = backups.finish().await.zip(testbed.archive.as_ref()) {
+        match archive.wait_until_equal(&backup).await {
+            Ok(()) => progress("the continuous backup has every row"),
+            Err(why) => testbed.context.violated(format!("the continuous backup: {why}")),
+        }
+    }
     if let Err(why) = testbed.wait_converged(HEAL_TIMEOUT).await {
         testbed.context.violated(format!("the replicas did not converge after a backup: {why}"));
     }

@@ -16,6 +16,7 @@ use tests::node::Described;
 use tests::{Client, Credentials, Node, Protocol, binary};
 use tokio::time::sleep;
 
+use crate::archive::Archive;
 use crate::clock::WallClock;
 use crate::context::Context;
 use crate::gateway_launcher;
@@ -43,6 +44,8 @@ pub struct Testbed {
     pub sandbox: Sandbox,
     /// The proxy, if HAProxy is installed.
     pub proxy: Option<ProxyProcess>,
+    /// The destination of the continuous backup, if the plan has one.
+    pub archive: Option<Archive>,
     /// The node with a permanently slow clock, if any.
     pub slow: Option<usize>,
     /// Only the holder of this lock submits operations on groups and shards.
@@ -89,6 +92,7 @@ impl Testbed {
         let endpoints = nodes.chain(proxy.as_ref().map(|proxy| ("proxy".to_owned(), proxy.base())));
         let endpoints = endpoints.collect();
         let context = Arc::new(Context::new(endpoints, authority.ca.clone(), plan.load.clone()));
+        let archive = plan.settings.archives.then(|| Archive::make(root)).transpose()?;
         let seed = |n| format!("rdb_replica_{n}={}:{PEER_PORT}", sandbox.host(n));
         let mut hosts = Vec::new();
         for (n, name) in names.iter().enumerate() {
@@ -98,6 +102,8 @@ impl Testbed {
             let address = sandbox.address(n).to_string();
             let _files =
                 authority.issue(name, &Leaf { address: Some(&address), ..Leaf::node(name) });
+            let mut command = command(root, (n, name), &address, &seeds, &plan.settings);
+            command.extend(archive.iter().flat_map(Archive::flags));
             let described = Described {
                 name: name.clone(),
                 node_id: 0,
@@ -105,7 +111,7 @@ impl Testbed {
                 https: base(n),
                 peer: format!("{address}:{PEER_PORT}"),
                 data: sandbox::disk(root, n).join("data"),
-                command: command(root, (n, name), &address, &seeds, &plan.settings),
+                command,
             };
             let log = root.join(format!("{name}.log"));
             let node = Node::new(n, &described, &authority.ca, log);
@@ -121,7 +127,18 @@ impl Testbed {
             certificate: Some(authority.issue("operator", &leaf)),
             ..Credentials::default()
         };
-        Ok(Self { context, hosts, sandbox, proxy, slow, resharding, replicas, operator, overview })
+        Ok(Self {
+            context,
+            hosts,
+            sandbox,
+            proxy,
+            archive,
+            slow,
+            resharding,
+            replicas,
+            operator,
+            overview,
+        })
     }
 
     /// Returns a client of node `n` that has an operator's certificate.

@@ -37,6 +37,8 @@ impl Plan {
     /// Makes the nodes begin with this `rdb`, and moves the DNS faults to the end.
     pub fn upgrade_from(&mut self, previous_release: PathBuf) {
         self.previous_release = Some(previous_release);
+        // That release does not know the setting.
+        self.settings.archives = false;
 
         // The times keep their order, because they tell whether the run is behind schedule.
         let times = Vec::from_iter(self.faults.iter().map(|planned| planned.due));
