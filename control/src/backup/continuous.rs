@@ -68,6 +68,10 @@ enum ArchiveError {
     ClockSetBack,
     #[error("files of the log have vanished from the destination; check what deletes them")]
     FilesVanished,
+    #[error("this node's disk is low")]
+    LowDisk,
+    #[error("cannot store a base: {0}")]
+    Base(Box<Self>),
 }
 
 /// The time before which all acknowledged writes are archived, as this node has last heard it.
@@ -82,6 +86,8 @@ pub(super) struct Archiving {
     error: Option<(String, u64)>,
     /// Why the last base of this turn has failed.
     base_error: Option<String>,
+    /// The pause after the last base, which grows from turn to turn while this node's bases fail.
+    base_delay: Duration,
 }
 
 /// One turn of this node.
@@ -145,7 +151,9 @@ impl Scheduler {
 
             let text = error.to_string();
             let error = Some((text.clone(), now_ms(&control.node)));
-            let before = self.archiving.send_replace(Archiving { error, ..Archiving::default() });
+            let base_delay = self.archiving.borrow().base_delay;
+            let idle = Archiving { has_turn: false, error, base_error: None, base_delay };
+            let before = self.archiving.send_replace(idle);
             if before.error.is_none_or(|(last, _)| last != text) {
                 tracing::warn!(to = self.schedule.to, error = text, "cannot archive the logs");
             }
@@ -210,13 +218,13 @@ impl Scheduler {
 }
 
 impl Archiver<'_> {
-    /// Stores segments and bases until a segment fails.
+    /// Stores segments and bases until one of them fails.
     async fn extend(&self, series: Series) -> Result<Infallible, ArchiveError> {
         let series = watch::Sender::new(series);
         tokio::select! {
             biased;
             failed = Box::pin(self.run_rounds(&series)) => failed,
-            never = Box::pin(self.run_bases(&series)) => match never {},
+            error = Box::pin(self.run_bases(&series)) => Err(error),
             failed = Box::pin(self.run_checks(&series)) => failed,
         }
     }

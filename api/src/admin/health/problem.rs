@@ -150,8 +150,8 @@ fn continuous_backup_problem(backups: &Backups) -> Option<ClusterProblem> {
     };
     Some(ClusterProblem::new(
         format!("the continuous backup {state}{cause}"),
-        "it needs its destination, a majority in every group, and a finished upgrade; the nodes \
-         keep trying",
+        "it needs its destination, a majority in every group, a node with free disk space, and a \
+         finished upgrade; the nodes keep trying",
     ))
 }
 

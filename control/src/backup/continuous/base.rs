@@ -1,6 +1,5 @@
 //! Stores bases beside the rounds, so that a replay is short and old segments can be deleted.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +24,9 @@ const AGE_MS_MAX: u64 = 86_400_000;
 /// The longest pause after failures. Each attempt may grow the files of the states.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 
+/// The longest pause of a node that had no space to begin with, and so has copied nothing.
+const SPACE_DELAY_MAX: Duration = Duration::from_secs(20);
+
 /// After each chunk, a base pauses for as long as the chunk took, as a scheduled backup does.
 const THROTTLE_PERCENT: u32 = 100;
 
@@ -38,24 +40,43 @@ impl Series {
 }
 
 impl Archiver<'_> {
-    pub(super) async fn run_bases(&self, series: &watch::Sender<Series>) -> Infallible {
-        let mut retry_delay = PERIOD;
+    /// Stores each base that is due. A failure ends the turn, because another node may succeed.
+    pub(super) async fn run_bases(&self, series: &watch::Sender<Series>) -> ArchiveError {
+        let archiving = &self.scheduler.archiving;
         loop {
             // A series that was found in the destination may turn out to have a gap.
             let is_due = |series: &Series| series.complete_at.is_some() && series.needs_base();
             let start = wait_for(series, is_due).await;
-            let error = self.store_base(series, &start).await.err();
+            let (stored, delay_max) = match self.check_space() {
+                Ok(()) => (self.store_base(series, &start).await, RETRY_DELAY_MAX),
+                low => (low, SPACE_DELAY_MAX),
+            };
+            let Err(cause) = stored else {
+                archiving.send_modify(|archiving| {
+                    archiving.base_error = None;
+                    archiving.base_delay = Duration::ZERO;
+                });
+                continue;
+            };
 
-            let text = error.as_ref().map(|error| format!("cannot store a base: {error}"));
-            self.scheduler.archiving.send_modify(|archiving| archiving.base_error = text);
-            if let Some(error) = error {
-                tracing::warn!(%error, "cannot store a base of the continuous backup");
-                sleep(retry_delay).await;
-                retry_delay = RETRY_DELAY_MAX.min(2 * retry_delay);
-            } else {
-                retry_delay = PERIOD;
-            }
+            let error = ArchiveError::Base(Box::new(cause));
+            let delay = (2 * archiving.borrow().base_delay).clamp(PERIOD, delay_max);
+            archiving.send_modify(|archiving| {
+                archiving.base_error = Some(error.to_string());
+                archiving.base_delay = delay;
+            });
+            tracing::warn!(%error, "the continuous backup needs a new base");
+
+            // The rounds go on meanwhile, and no other node tries, in case all have the problem.
+            sleep(delay).await;
+            return error;
         }
+    }
+
+    /// A state cannot reuse its pages while it is copied, and a low disk trims histories.
+    fn check_space(&self) -> Result<(), ArchiveError> {
+        let has_space = self.control.node.space.allows(Work::Background);
+        has_space.then_some(()).ok_or(ArchiveError::LowDisk)
     }
 
     async fn store_base(
@@ -105,10 +126,7 @@ impl Archiver<'_> {
         let (mut remaining, mut chunks) = source::copy(self.cluster, gid, at_least).await?;
 
         while remaining > 0 {
-            // A state cannot reuse its pages while it is copied, and a low disk trims histories.
-            if !self.control.node.space.allows(Work::Background) {
-                return Err(failed("this node's disk is low"));
-            }
+            self.check_space()?;
 
             let started = Instant::now();
             let chunk = timeout(STALL_MAX, chunks.try_next()).await;

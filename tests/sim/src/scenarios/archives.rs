@@ -21,7 +21,7 @@ use crate::scene::group::GROUP;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Continuous backups under faults.
-pub const ALL: [Scenario; 8] = [
+pub const ALL: [Scenario; 9] = [
     Scenario::new("archive_faults", NODES, archive_faults)
         .with_groups(2)
         .about("Any instant is restored exactly after crashes, moves and a failing destination"),
@@ -40,12 +40,16 @@ pub const ALL: [Scenario; 8] = [
         .about("An archiver that hangs at any step yields, and clocks that go back lose nothing"),
     Scenario::new("archive_files_vanish", NODES, archive_files_vanish)
         .about("A log whose base or whose every file is deleted can soon be restored again"),
+    Scenario::new("archive_low_disk", NODES, archive_low_disk)
+        .with_disk_reserve(RESERVE_BYTES)
+        .about("An archiver whose disk is too low for a base yields, and the backup soon resumes"),
     Scenario::new("archive_group_ends", NODES, archive_group_ends)
         .with_groups(2)
         .about("The instants before a group's removal have its last writes"),
 ];
 
 const NODES: usize = 3;
+const RESERVE_BYTES: u64 = 1 << 30;
 const ROUND: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
@@ -227,6 +231,32 @@ fn archive_files_vanish(scene: &mut Scene<'_, '_>) -> Checked {
         writer.check_latest(scene, &files)?;
     }
     Ok(())
+}
+
+fn archive_low_disk(scene: &mut Scene<'_, '_>) -> Checked {
+    // This is enough for writes, but not for work in the background.
+    let low = Some(RESERVE_BYTES + RESERVE_BYTES / 8);
+    let files = Memory::default();
+    let mut writer = Writer::default();
+    (0..NODES).for_each(|n| scene.testbed.node(n).disk.set_free_bytes(low));
+    scene.pass(ROUND)?;
+    start(scene, &[0, 1, 2], &files, 1_000);
+    writer.write(scene, 0)?;
+
+    // The pause after a failed copy would have grown to minutes by now.
+    scene.pass(Duration::from_secs(330))?;
+    let stuck = archiver(scene)?;
+    scene.until(WAIT_MAX, "the archiver names its disk", |scene| {
+        continuous(scene, stuck).error.is_some_and(|error| error.contains("disk is low"))
+    })?;
+
+    let freed = scene.after(stuck, 1);
+    scene.testbed.node(freed).disk.set_free_bytes(None);
+    wait_archived(scene, freed)?;
+    same("the archiver", archiver(scene)?, freed)?;
+
+    (0..NODES).for_each(|n| scene.testbed.node(n).disk.set_free_bytes(None));
+    writer.check_latest(scene, &files)
 }
 
 fn archive_group_ends(scene: &mut Scene<'_, '_>) -> Checked {
