@@ -57,9 +57,11 @@ impl Error {
         match self.kind {
             ErrorKind::Invalid => "see --help",
             ErrorKind::NotFound => "check the location; `rdbctl backups list` shows its backups",
-            ErrorKind::Ambiguous => "choose one with --cluster ID",
+            ErrorKind::Ambiguous => {
+                "choose one with --cluster ID; `rdbctl backups list` shows them"
+            }
             ErrorKind::Denied => "check the credentials and permissions",
-            ErrorKind::Full => "free some space, or use another destination",
+            ErrorKind::Full => "free some space there, or use another place",
             ErrorKind::Stalled | ErrorKind::Io => "check the storage, then try again",
             ErrorKind::Identity => "pass the file with the backup's private key as --identity",
             ErrorKind::Damaged => "use or take another backup",

@@ -145,7 +145,9 @@ impl Replay {
         let draft = Draft::create(scratch)?;
         let mut verifier = Verifier::default();
         while let Some(bytes) = download.next().await? {
-            draft.file().write_all(&bytes)?;
+            let written = draft.file().write_all(&bytes).map_err(Error::from);
+            written
+                .map_err(|error| error.during("write a temporary file in", scratch.display()))?;
             verifier = verifier.with(&bytes);
         }
 

@@ -179,7 +179,10 @@ fn require_one_cluster(all: &[Candidate], location: &Location) -> Result<(), Err
     if clusters.len() <= 1 {
         return Ok(());
     }
-    let message = format!("{location} has backups of several clusters: {}", clusters.join(", "));
+    let message = format!(
+        "{location} has backups of several clusters: {}; a continuous backup may be newer",
+        clusters.join(", ")
+    );
     Err(Error::new(ErrorKind::Ambiguous, message))
 }
 

@@ -131,10 +131,15 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
 
     // The folder of one cluster has its log too, and a run cleans up after one that was killed.
     cluster.shell(&format!("rdb recover {source}/* --dry-run")).ok();
+    until("the first scheduled backup", WAIT_MAX, async || {
+        files(to.path(), "backup").pop().ok_or("there is none".to_owned())
+    })
+    .await;
     cluster.shell(&format!("cp -r {source}/* copy && mkdir .replay.work-1")).ok();
     cluster.shell("rdb recover copy --dry-run").fails(2, "--cluster");
-    let verified = cluster.shell("rdbctl backup verify copy -o plain").ok();
-    assert!(verified.starts_with("continuous\t"), "{verified}");
+    let verified = cluster.shell("rdbctl backup verify copy -o plain");
+    assert!(verified.err.contains("and not copy/"), "{}", verified.err);
+    assert!(verified.ok().starts_with("continuous\t"));
 
     // A log that has stopped does not stand in for a newer backup.
     cluster.shell(&format!("rdbctl backup {source}")).ok();

@@ -44,7 +44,11 @@ pub(super) fn run(context: &Context, args: &VerifyArgs) -> Result<Output, Comman
         let source = match flags.choose(source, S3Options::default())? {
             Choice::Backup(backup) => BackupSource::announce(backup, verbosity),
             Choice::Log(replay, backup) => {
-                backup.iter().for_each(warn_of_newer_clusters);
+                if let Some(backup) = backup {
+                    warn_of_newer_clusters(&backup);
+                    let note = format!("checking the continuous backup, and not {backup}");
+                    output::progress(verbosity).note(&note);
+                }
                 return continuous::run(context, *replay);
             }
         };
