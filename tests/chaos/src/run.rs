@@ -129,7 +129,7 @@ pub async fn run(
     Ok((into_outcome(plan.seed, plan.goal(), testbed), Coverage { resharded: seen, etcd }))
 }
 
-/// Injects the planned faults, and waits until clients have done enough operations.
+/// Injects the planned faults, and goes on until clients have done enough operations.
 async fn inject_all(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
     let start = Instant::now();
     for (index, planned) in plan.faults.iter().enumerate() {
@@ -141,33 +141,41 @@ async fn inject_all(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
         }
 
         sleep(if start.elapsed() > planned.due + HURRIED { HURRIED } else { planned.calm }).await;
-        let beside = planned.beside.map(|kind| format!(" beside {}", kind.name()));
-        let kind = format!("{}{}", planned.kind.name(), beside.unwrap_or_default());
-        for attempt in 0..ATTEMPTS {
-            let again = Planned { seed: planned.seed.wrapping_add(attempt), ..planned.clone() };
-            match testbed.inject(&again).await {
-                Ok(target) => {
-                    progress(&format!("{kind}: {target}"));
-                    break;
-                }
-                Err(why) => progress(&format!("{kind}: NOT INSTALLED: {why}")),
-            }
-        }
+        inject(testbed, planned, progress).await;
     }
     sleep(plan.run.saturating_sub(start.elapsed())).await;
-    wait_for_operations(testbed, plan.goal().ops, progress).await;
+    repeat_faults(plan, testbed, progress).await;
 }
 
-/// Waits for the planned number of operations, which takes longer on a slow or busy machine.
-async fn wait_for_operations(testbed: &Testbed, goal: u64, progress: &impl Fn(&str)) {
+async fn inject(testbed: &Testbed, planned: &Planned, progress: &impl Fn(&str)) {
+    let beside = planned.beside.map(|kind| format!(" beside {}", kind.name()));
+    let kind = format!("{}{}", planned.kind.name(), beside.unwrap_or_default());
+    for attempt in 0..ATTEMPTS {
+        let again = Planned { seed: planned.seed.wrapping_add(attempt), ..planned.clone() };
+        match testbed.inject(&again).await {
+            Ok(target) => return progress(&format!("{kind}: {target}")),
+            Err(why) => progress(&format!("{kind}: NOT INSTALLED: {why}")),
+        }
+    }
+}
+
+/// Repeats the faults until the planned operations are done, which takes longer on a slow machine.
+async fn repeat_faults(plan: &Plan, testbed: &Testbed, progress: &impl Fn(&str)) {
+    let goal = plan.goal().ops;
     let mut completed = testbed.context.recorder.operations();
     if completed < goal {
-        progress(&format!("waiting for {goal} operations, of which {completed} are done"));
+        progress(&format!("going on until {goal} operations, of which {completed} are done"));
     }
 
+    let mut faults = plan.faults.iter().cycle();
     let mut progressed_at = Instant::now();
     while completed < goal && progressed_at.elapsed() < PROGRESS_TIMEOUT {
-        sleep(POLL_INTERVAL).await;
+        sleep(HURRIED).await;
+        if let Some(planned) = faults.next() {
+            let seed = planned.seed.wrapping_add(completed);
+            inject(testbed, &Planned { seed, ..planned.clone() }, progress).await;
+        }
+
         let before = std::mem::replace(&mut completed, testbed.context.recorder.operations());
         if completed > before {
             progressed_at = Instant::now();
