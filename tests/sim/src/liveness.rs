@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use api::service::Check;
 use api::stall::{Stage, Stall};
+use api::topology::Phase;
 use api::{GroupId, NodeId, health, majority};
 use oracle::{Fault as FaultLine, Line};
 use raft::group::Group;
@@ -130,6 +131,16 @@ fn open_groups(testbed: &Testbed<'_>, n: usize) -> Vec<Arc<Group>> {
 fn replicas_on(testbed: &Testbed<'_>, nodes: &[usize]) -> BTreeSet<(usize, GroupId)> {
     let of_node = |&n: &usize| open_groups(testbed, n).into_iter().map(move |group| (n, group.gid));
     nodes.iter().flat_map(of_node).collect()
+}
+
+/// Whether node `n` knows that the planner has taken its replica of the group away.
+fn has_moved_away(testbed: &Testbed<'_>, n: usize, gid: GroupId) -> bool {
+    let Some(cluster) = testbed.node(n).running().and_then(|node| node.cluster().ok()) else {
+        return false;
+    };
+    let topology = cluster.topology();
+    let phase = topology.groups.get(&gid).and_then(|placement| placement.phase(cluster.me));
+    !phase.is_some_and(Phase::is_member)
 }
 
 /// Returns the highest term of each group on these nodes.
@@ -274,7 +285,9 @@ impl Trial {
     /// Checks that no sound node is unready, restarts or loses a replica (HEAL-4, HEAL-5).
     fn check_sound_nodes(&self, testbed: &Testbed<'_>) -> Result<(), String> {
         let replicas = replicas_on(testbed, &self.sound);
-        if let Some((n, gid)) = self.replicas.difference(&replicas).next() {
+        // Replacing a faulty node's replicas changes the loads, so others may move for balance.
+        let mut closed = self.replicas.difference(&replicas);
+        if let Some((n, gid)) = closed.find(|(n, gid)| !has_moved_away(testbed, *n, *gid)) {
             return Err(format!("HEAL-4: node {n} is sound, but has closed group {gid}"));
         }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::collection::Layout;
 use api::row::LeaseId;
 use api::service::{Call, Grant, Kv, Leases as _, OutsideId, RequestError};
-use api::{Condition, RequestId};
+use api::{Condition, RequestId, ShardSet};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
@@ -64,9 +64,9 @@ impl Prober {
         call_at: impl Fn(Duration) -> Call + Send + Sync + 'static,
     ) -> Self {
         let meta = testbed.meta();
+        let groups = BTreeSet::from_iter(ShardSet::ALL.iter().filter_map(|it| meta.owner(it)));
         let owner = move |key: &str| meta.owner(Layout::Hashed.shard(ROWS, key.as_bytes()));
         let mut keys = (0_u64..).map(move |number| format!("{n}-{number}"));
-        let groups = BTreeSet::from_iter(keys.clone().take(10_000).filter_map(|key| owner(&key)));
 
         let results = Arc::<Mutex<ProbeResults>>::default();
         let shared = Arc::downgrade(&results);
