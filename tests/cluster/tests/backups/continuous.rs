@@ -124,6 +124,10 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
     assert_eq!(cluster.shell("rdbctl get c k").ok(), "kept\n");
 
     // An idle cluster stores nothing.
+    until("the first scheduled backup", WAIT_MAX, async || {
+        files(to.path(), "backup").pop().ok_or("there is none".to_owned())
+    })
+    .await;
     wait_archived(&cluster).await;
     let segments = files(to.path(), "segment");
     wait_archived(&cluster).await;
@@ -131,10 +135,6 @@ async fn a_dropped_collection_comes_back_as_of_a_second_earlier_and_damage_is_ne
 
     // The folder of one cluster has its log too, and a run cleans up after one that was killed.
     cluster.shell(&format!("rdb recover {source}/* --dry-run")).ok();
-    until("the first scheduled backup", WAIT_MAX, async || {
-        files(to.path(), "backup").pop().ok_or("there is none".to_owned())
-    })
-    .await;
     cluster.shell(&format!("cp -r {source}/* copy && mkdir .replay.work-1")).ok();
     cluster.shell("rdb recover copy --dry-run").fails(2, "--cluster");
     let verified = cluster.shell("rdbctl backup verify copy -o plain");
