@@ -42,35 +42,39 @@ impl Series {
 impl Archiver<'_> {
     /// Stores each base that is due. A failure ends the turn, because another node may succeed.
     pub(super) async fn run_bases(&self, series: &watch::Sender<Series>) -> ArchiveError {
-        let archiving = &self.scheduler.archiving;
         loop {
             // A series that was found in the destination may turn out to have a gap.
             let is_due = |series: &Series| series.complete_at.is_some() && series.needs_base();
             let start = wait_for(series, is_due).await;
-            let (stored, delay_max) = match self.check_space() {
-                Ok(()) => (self.store_base(series, &start).await, RETRY_DELAY_MAX),
-                low => (low, SPACE_DELAY_MAX),
-            };
-            let Err(cause) = stored else {
-                archiving.send_modify(|archiving| {
-                    archiving.base_error = None;
-                    archiving.base_delay = Duration::ZERO;
-                });
-                continue;
-            };
 
-            let error = ArchiveError::Base(Box::new(cause));
-            let delay = (2 * archiving.borrow().base_delay).clamp(PERIOD, delay_max);
-            archiving.send_modify(|archiving| {
-                archiving.base_error = Some(error.to_string());
-                archiving.base_delay = delay;
+            if let Err(cause) = self.check_space() {
+                return self.give_up(cause, SPACE_DELAY_MAX).await;
+            }
+            if let Err(cause) = self.store_base(series, &start).await {
+                return self.give_up(cause, RETRY_DELAY_MAX).await;
+            }
+
+            self.scheduler.archiving.send_modify(|archiving| {
+                archiving.base_error = None;
+                archiving.base_delay = Duration::ZERO;
             });
-            tracing::warn!(%error, "the continuous backup needs a new base");
-
-            // The rounds go on meanwhile, and no other node tries, in case all have the problem.
-            sleep(delay).await;
-            return error;
         }
+    }
+
+    /// Reports a failed base, and returns its error after a pause that grows with each failure.
+    async fn give_up(&self, cause: ArchiveError, delay_max: Duration) -> ArchiveError {
+        let archiving = &self.scheduler.archiving;
+        let error = ArchiveError::Base(Box::new(cause));
+        let delay = (2 * archiving.borrow().base_delay).clamp(PERIOD, delay_max);
+        archiving.send_modify(|archiving| {
+            archiving.base_error = Some(error.to_string());
+            archiving.base_delay = delay;
+        });
+        tracing::warn!(%error, "the continuous backup needs a new base");
+
+        // The rounds go on meanwhile, and no other node tries, in case all have the problem.
+        sleep(delay).await;
+        error
     }
 
     /// A state cannot reuse its pages while it is copied, and a low disk trims histories.
