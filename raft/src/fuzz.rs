@@ -12,8 +12,8 @@ use bytes::{Bytes, BytesMut};
 use fuzz::{Input, Taken, Target};
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 use prost::Message;
 
@@ -165,7 +165,7 @@ fn fuzz_append_responses() {
     let results: [AppendResult; 4] = [
         Ok(None),
         Ok(Some(id(4))),
-        Err(AppendError::Conflict { log_id: id(5), hint: None }),
+        Err(AppendError::Conflict { log_id: id(5), hint: Some(ConflictHint::new(vec![id(4)])) }),
         Err(AppendError::HigherVote(Vote::new_committed(9, NodeId(1)))),
     ];
     let seeds = results.map(|result| message::append_result(&result).encode_to_vec());

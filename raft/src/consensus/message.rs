@@ -5,8 +5,8 @@
 
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 
 use api::wire::{BadMessage, peer};
@@ -88,14 +88,31 @@ pub(crate) fn read_append(
 /// Encodes an append result.
 pub(crate) fn append_result(result: &AppendResult) -> peer::AppendResponse {
     use peer::append_response::Result as Kind;
-    let (kind, id, higher) = match result {
-        Ok(matched) => (Kind::Matched, matched.as_ref().map(log_id), None),
-        Err(AppendError::Conflict { log_id: at, hint: _ }) => {
-            (Kind::Conflict, Some(log_id(at)), None)
+    let mut message = peer::AppendResponse::default();
+    match result {
+        Ok(matched) => {
+            message.set_result(Kind::Matched);
+            message.log_id = matched.as_ref().map(log_id);
         }
-        Err(AppendError::HigherVote(higher)) => (Kind::HigherVote, None, Some(vote(higher))),
-    };
-    peer::AppendResponse { result: kind.into(), log_id: id, vote: higher, awaits_commit: false }
+        Err(AppendError::Conflict { log_id: at, hint }) => {
+            message.set_result(Kind::Conflict);
+            message.log_id = Some(log_id(at));
+            message.hint = hint.as_ref().map(conflict_hint);
+        }
+        Err(AppendError::HigherVote(higher)) => {
+            message.set_result(Kind::HigherVote);
+            message.vote = Some(vote(higher));
+        }
+    }
+    message
+}
+
+fn conflict_hint(hint: &ConflictHint<Types>) -> peer::ConflictHint {
+    peer::ConflictHint { log_ids: hint.log_ids.iter().map(log_id).collect() }
+}
+
+fn read_conflict_hint(message: peer::ConflictHint) -> ConflictHint<Types> {
+    ConflictHint::new(message.log_ids.into_iter().map(read_log_id).collect())
 }
 
 /// Decodes an append result.
@@ -107,7 +124,7 @@ pub(crate) fn read_append_result(
         Kind::Matched => Ok(message.log_id.map(read_log_id)),
         Kind::Conflict => {
             let at = message.log_id.map(read_log_id).ok_or(missing("conflict"))?;
-            Err(AppendError::Conflict { log_id: at, hint: None })
+            Err(AppendError::Conflict { log_id: at, hint: message.hint.map(read_conflict_hint) })
         }
         Kind::HigherVote => Err(AppendError::HigherVote(read_vote(message.vote)?)),
         Kind::Unspecified => return Err(missing("append result")),
@@ -262,10 +279,13 @@ mod tests {
 
     #[test]
     fn append_results_survive_the_wire() {
-        let results: [AppendResult; 4] = [
+        let hint = |ids: &[LogId]| Some(ConflictHint::new(ids.to_vec()));
+        let results: [AppendResult; 6] = [
             Ok(None),
             Ok(Some(id(4))),
             Err(AppendError::Conflict { log_id: id(5), hint: None }),
+            Err(AppendError::Conflict { log_id: id(5), hint: hint(&[]) }),
+            Err(AppendError::Conflict { log_id: id(5), hint: hint(&[id(2), id(4)]) }),
             Err(AppendError::HigherVote(Vote::new_committed(9, NodeId(1)))),
         ];
         for before in results {

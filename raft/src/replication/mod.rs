@@ -45,10 +45,10 @@ use crate::group::link::{Link, Network, unreachable};
 use crate::group::pacing::{PAUSE, Pacing};
 use crate::group::registry::{GroupRegistry, peer_name};
 use crate::transport::PeerName;
-use crate::transport::peers::MESSAGE_BYTES_MAX;
+use crate::transport::peers::{MESSAGE_BYTES_MAX, Peer};
 
-/// The minimum timeout for opening a stream, however short the heartbeat interval is.
-const OPEN_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// How often a stream that is still opening checks its connection.
+const BLOCKAGE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a request that only advances the commit index may be held back. The next entries carry
 /// the commit index too.
@@ -80,7 +80,6 @@ pub type AppendResults<'a> = BoxStream<'a, Result<AppendResult, RPCError<Types>>
 pub(crate) async fn send_stream<'a, S>(
     link: &'a Link,
     requests: S,
-    ttl: Duration,
 ) -> Result<AppendResults<'a>, RPCError<Types>>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -99,8 +98,6 @@ where
 
     let peer = link.peer()?;
     hung_log_error(link).map_or(Ok(()), Err)?;
-    // Allow for connection setup.
-    let ttl = ttl.max(OPEN_TIMEOUT_MIN) + 3 * peer.round_trip();
     let mut client = ReplicationClient::new(peer.bulk.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -113,8 +110,11 @@ where
         message::append(route.clone(), &request)
     });
 
-    let opened = tokio::time::timeout(ttl, client.append(messages)).await;
-    let responses = opened.map_err(unreachable)?.map_err(unreachable)?.into_inner();
+    let responses = tokio::select! {
+        biased;
+        opened = client.append(messages) => opened.map_err(unreachable)?.into_inner(),
+        () = until_blocked(&peer) => return Err(unreachable("the connection is blocked")),
+    };
     let responses = responses.take_until(async {
         while hung_log_error(link).is_none() {
             tokio::time::sleep(HUNG_MAX / 2).await;
@@ -135,6 +135,20 @@ where
         Err(status) => Err(RPCError::Network(NetworkError::from_string(status))),
     });
     Ok(Box::pin(ending_with(results, || hung_log_error(link))))
+}
+
+/// Waits until the connection for entries is blocked, which ends the opening of a stream.
+///
+/// The streams of all groups would otherwise dial one after the other, and none of the groups could
+/// purge its log meanwhile. A plain timeout would also hit a connection that is only busy.
+async fn until_blocked(peer: &Peer) {
+    loop {
+        // A connection that was blocked needs three round trips to be set up again.
+        tokio::time::sleep(BLOCKAGE_POLL_INTERVAL + 3 * peer.round_trip()).await;
+        if peer.blockages.bulk.duration().is_some() {
+            return;
+        }
+    }
 }
 
 /// Returns an error if the follower reports that its log hangs, and the group works without it.
@@ -267,8 +281,8 @@ impl ReplicationService {
     ) -> Result<AppendResponses, Status> {
         let name = peer_name(&request)?;
         let groups = Arc::clone(&self.0);
-        // Send the response headers without waiting for the first message. The leader may have
-        // nothing to send yet, and would treat a stream without headers as dead.
+        // Send the response headers without waiting for the first message, because the leader may
+        // have nothing to send yet.
         let results = async move {
             match open(groups, &name, request.into_inner(), kind).await {
                 Ok(results) => results,

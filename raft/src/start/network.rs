@@ -69,7 +69,7 @@ impl NetStreamAppend<Types> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
-        option: RPCOption,
+        _: RPCOption,
     ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -80,7 +80,7 @@ impl NetStreamAppend<Types> for Link {
             let ttl = self.network.timers.election_min;
             Box::pin(heartbeat::send(self, requests, ttl))
         } else {
-            Box::pin(replication::send_stream(self, requests, option.hard_ttl()))
+            Box::pin(replication::send_stream(self, requests))
         }
     }
 }

@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use api::cluster::AdminOp;
-use api::health;
 use api::stall::Stage;
+use api::{Condition, GroupId, health};
 
 use super::stalls;
 use crate::disk::Volume;
 use crate::liveness::{self, Defect, Prober, SLOW_OUTAGE_MAX, Trial, gets_requests, own_stalls};
 use crate::scenario::Scenario;
+use crate::scene::calls::{LONG_CALL, put};
 use crate::scene::group::GROUP;
 use crate::scene::members::one_of;
 use crate::scene::{Checked, Scene, ensure, same};
 
 /// Slow disks and links, and wrong clocks.
-pub const ALL: [Scenario; 10] = [
+pub const ALL: [Scenario; 12] = [
     Scenario::new("slow_disks_elect", 5, |scene| elects(scene, 400, 4, 10))
         .about("With 400 ms per sync, a dead leader is replaced within 10 s"),
     Scenario::new("very_slow_disks_elect", 3, |scene| elects(scene, 2_000, 2, 30))
@@ -28,6 +29,10 @@ pub const ALL: [Scenario; 10] = [
         .about("So does a leader that has just taken over from one with a hung disk"),
     Scenario::new("lagging_replica_is_bypassed", 3, lagging_replica)
         .about("A follower that falls ever further behind is at fault, and returns when repaired"),
+    Scenario::new("new_leader_resends_nothing", 3, new_leader_resends_nothing)
+        .about("A new leader sends a follower that lags only the entries that it lacks"),
+    Scenario::new("groups_share_a_slow_link", 3, groups_share_a_slow_link)
+        .about("A new leader reaches a follower while another group's entries fill the link"),
     Scenario::new("slow_cluster_keeps_a_leader", 5, slow_cluster)
         .about("If writes time out on equally slow links, leadership moves at most once"),
     Scenario::new("leader_clock_behind", 3, |scene| wrong_clock(scene, -10_000))
@@ -40,6 +45,8 @@ pub const ALL: [Scenario; 10] = [
 ];
 
 const SECOND: Duration = Duration::from_secs(1);
+
+const ENTRY_BYTES: u32 = 10_000;
 
 /// Too slow to carry one write of a [`Prober`] within the request timeout.
 const CRAWLING: Defect = Defect::SlowLinks(500);
@@ -99,6 +106,63 @@ fn lagging_replica(scene: &mut Scene<'_, '_>) -> Checked {
     let fault = stalls.iter().find(|stall| stall.gid == GROUP.0 && stall.at_fault);
     same("fault", fault.map(|stall| stall.stage), Some(Stage::Replication))?;
     same("leader", scene.leader()?, leader)?;
+    repair(scene, follower)
+}
+
+/// Writes rows through node `n`, each in an entry of its own.
+fn write_entries(scene: &mut Scene<'_, '_>, n: usize, entries: usize) -> Checked {
+    let value = "v".repeat(ENTRY_BYTES as usize);
+    for _ in 0..entries {
+        let key = scene.last_index(n).to_string();
+        scene.write(n, LONG_CALL, put("entries", &key, &value, Condition::Always))??;
+    }
+    Ok(())
+}
+
+fn new_leader_resends_nothing(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let successor = scene.after(leader, 1);
+    let follower = scene.after(leader, 2);
+    write_entries(scene, leader, 40)?;
+    scene.pass(SECOND)?;
+
+    scene.crash(follower);
+    write_entries(scene, leader, 1)?;
+    let last_index = scene.last_index(successor);
+    scene.crash(leader);
+
+    let before = scene.testbed.stage.wire.traffic().bytes;
+    scene.start(follower);
+    scene.until(SLOW_OUTAGE_MAX, "the follower catches up", |scene| {
+        scene.applied(follower) > last_index
+    })?;
+    let bytes = scene.testbed.stage.wire.traffic().bytes - before;
+
+    // The nodes' hellos and votes take about as much as five entries.
+    ensure(bytes < 10 * u64::from(ENTRY_BYTES), || format!("the nodes sent {bytes} bytes"))?;
+
+    scene.start(leader);
+    Ok(())
+}
+
+fn groups_share_a_slow_link(scene: &mut Scene<'_, '_>) -> Checked {
+    let leader = scene.leader()?;
+    let follower = scene.after(leader, 1);
+    write_entries(scene, leader, 1)?;
+    scene.seat(&[(GroupId::META, scene.after(leader, 2))])?;
+
+    // The link needs a second for each entry, and whatever is sent meanwhile waits.
+    Defect::SlowLinks(ENTRY_BYTES).inject(scene.testbed, follower);
+    write_entries(scene, leader, 20)?;
+
+    let applied = |scene: &Scene<'_, '_>, n| {
+        scene.testbed.node(n).replica(GroupId::META).map(|group| group.applied_index())
+    };
+    let before = applied(scene, leader);
+    scene.seat(&[(GroupId::META, leader)])?;
+    scene.until(10 * SECOND, "the follower gets the new leader's entry", |scene| {
+        applied(scene, follower) > before
+    })?;
     repair(scene, follower)
 }
 
